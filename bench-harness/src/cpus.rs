@@ -2,6 +2,7 @@
 
 use std::io;
 
+use coreline_text::figures::list;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::{Pid, gettid};
 use procfs_core::FromRead;
@@ -37,8 +38,7 @@ pub(crate) fn keep_on(cpus: &[usize]) -> io::Result<()> {
     }
     let mut set = CpuSet::new();
     cpus.iter().try_for_each(|cpu| set.set(*cpu))?;
-    let list: Vec<String> = cpus.iter().map(usize::to_string).collect();
-    sched_setaffinity(Pid::from_raw(0), &set).map_err(|e| io::Error::other(format!("pinning a thread to CPU {}: {e}", list.join(","))))
+    sched_setaffinity(Pid::from_raw(0), &set).map_err(|e| io::Error::other(format!("pinning a thread to CPU {}: {e}", list(cpus))))
 }
 
 /// Gives the calling thread a priority under SCHED_FIFO (1 to 99; 0 leaves it as it is), by util-linux' `chrt`.

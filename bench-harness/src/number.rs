@@ -14,7 +14,7 @@ pub(crate) fn number(value: f64) -> String {
 }
 
 /// A number with at most `decimals` decimals, without trailing zeros.
-fn decimals(value: f64, most: usize) -> String {
+pub(crate) fn decimals(value: f64, most: usize) -> String {
     format!("{value:.most$}").trim_end_matches('0').trim_end_matches('.').to_string()
 }
 

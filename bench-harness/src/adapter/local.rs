@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use coreline_text::figures::list;
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -16,10 +17,11 @@ use super::recipe::{Recipe, ServerHome, free_ports};
 use super::supervise::{Launch, Supervisor};
 use super::{Spec, Surroundings, cluster, kafka, tls};
 use crate::client::stream::Tls;
-use crate::cost::{Cgroup, MemoryGroup};
+use crate::cost::{Cgroup, limit_memory};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, LOOK};
 use crate::probe;
+use crate::result::TargetInfo;
 use crate::target::Target;
 
 /// Longest time from start to the first connection.
@@ -74,7 +76,7 @@ pub struct Local {
     // In this order: the supervisor stops the server, then its control group and its directory can be removed.
     supervisor: Supervisor,
     watch: Watch,
-    _memory: Option<MemoryGroup>,
+    _memory: Option<Cgroup>,
     flag: Flag,
     dir: TempDir,
 }
@@ -117,24 +119,17 @@ impl Local {
         // Its ports and paths differ from run to run.
         recipe.settings.retain(|setting| !of_logins.contains(setting));
         // These are not settings of the server but belong to the report.
-        let cpus: Vec<String> = around.server_cpus.iter().map(usize::to_string).collect();
-        recipe.settings.extend((!cpus.is_empty()).then(|| ("--server-cpus".to_string(), cpus.join(","))));
+        let cpus = &around.server_cpus;
+        recipe.settings.extend((!cpus.is_empty()).then(|| ("--server-cpus".to_string(), list(cpus))));
         recipe.settings.extend(around.server_memory.map(|bytes| ("--server-memory".to_string(), bytes.to_string())));
         let watch = Watch { pid: Arc::default(), cgroup: Cgroup::create().map(Arc::new), admin: recipe.admin.clone() };
         let memory = match around.server_memory {
-            Some(bytes) => MemoryGroup::limit(watch.cgroup(), bytes).map_err(|error| BenchError::host("--server-memory", error))?,
+            Some(bytes) => limit_memory(watch.cgroup(), bytes).map_err(|error| BenchError::host("--server-memory", error))?,
             None => None,
         };
-        let groups = watch.cgroup().map(Cgroup::path).into_iter().chain(memory.as_ref().map(MemoryGroup::path));
-        let cgroups = groups.map(Path::to_path_buf).collect();
-        let launch = Launch {
-            argv: recipe.argv.clone(),
-            environment: recipe.environment.clone(),
-            log: home.dir.join("server.log"),
-            cgroups,
-            dir: home.dir.clone(),
-            cpus: around.server_cpus.clone(),
-        };
+        let groups = watch.cgroup().map(Cgroup::path).into_iter().chain(memory.as_ref().map(Cgroup::path));
+        let (log, cgroups) = (home.dir.join("server.log"), groups.map(Path::to_path_buf).collect());
+        let launch = Launch { log, cgroups, dir: Some(home.dir.clone()), cpus: cpus.clone(), argv: recipe.argv.clone() };
         let supervisor = Supervisor::spawn(&around.program, &launch).map_err(|error| BenchError::host("starting a supervisor", error))?;
         let mut local =
             Local { name, bootstrap, tls, logins, home, recipe, supervisor, watch, _memory: memory, flag: Arc::clone(&around.flag), dir };
@@ -152,13 +147,16 @@ impl Local {
         self.logins.as_ref().map(|listener| (listener.address.as_str(), &listener.tls))
     }
 
-    /// Its version, if it is known.
-    pub fn version(&self) -> Option<&str> {
-        self.recipe.version.as_deref()
+    /// Adds what is known of it.
+    pub(super) fn describe(&self, info: &mut TargetInfo) {
+        info.version.clone_from(&self.recipe.version);
+        info.io = self.io();
+        info.sha256.clone_from(&self.recipe.sha256);
+        info.settings = self.recipe.settings.iter().cloned().collect();
     }
 
     /// Coreline's I/O mode, as the start of its log names it.
-    pub(crate) fn io(&self) -> Option<String> {
+    fn io(&self) -> Option<String> {
         const BYTES_MAX: u64 = 64 * 1024;
         let mut bytes = Vec::new();
         fs::File::open(self.home.dir.join("server.log")).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;

@@ -80,10 +80,8 @@ impl Surroundings {
 pub enum Server {
     /// Started by this program.
     Local(Box<Local>),
-    /// An address.
-    Remote(Address),
-    /// An address with client settings.
-    Secured(Secured),
+    /// An address, perhaps with client settings.
+    Remote(Box<dyn Target + Send>),
 }
 
 impl Server {
@@ -91,7 +89,7 @@ impl Server {
     pub fn prepare(spec: &Spec, around: &Surroundings) -> Result<Server, BenchError> {
         match spec {
             Spec::Address(address) => Server::running(address, None),
-            Spec::Secured { address, config } => Secured::prepare(address, config).map(Server::Secured),
+            Spec::Secured { address, config } => Ok(Server::Remote(Box::new(Secured::prepare(address, config)?))),
             _ => Ok(Server::Local(Box::new(Local::prepare(spec, around, false)?))),
         }
     }
@@ -108,8 +106,8 @@ impl Server {
     pub(crate) fn running(list: &str, protection: Option<(Protection, PathBuf)>) -> Result<Server, BenchError> {
         let address = bootstrap::first_reachable(list, protection.as_ref().map(|(protection, _)| protection))?;
         Ok(match protection {
-            Some((protection, file)) => Server::Secured(Secured::with(address, protection, file)),
-            None => Server::Remote(Address(address.to_owned())),
+            Some((protection, file)) => Server::Remote(Box::new(Secured::with(address, protection, file))),
+            None => Server::Remote(Box::new(Address(address.to_owned()))),
         })
     }
 
@@ -117,8 +115,7 @@ impl Server {
     pub fn target(&mut self) -> &mut dyn Target {
         match self {
             Server::Local(local) => local.as_mut(),
-            Server::Remote(address) => address,
-            Server::Secured(secured) => secured,
+            Server::Remote(address) => address.as_mut(),
         }
     }
 
@@ -126,17 +123,15 @@ impl Server {
     pub fn local(&self) -> Option<&Local> {
         match self {
             Server::Local(local) => Some(local),
-            Server::Remote(_) | Server::Secured(_) => None,
+            Server::Remote(_) => None,
         }
     }
 
     /// Adds what is known of a server that this program starts.
     pub(crate) fn describe(&self, info: &mut TargetInfo) {
-        let Some(local) = self.local() else { return };
-        info.version = local.version().map(str::to_owned);
-        info.io = local.io();
-        info.sha256 = local.sha256().map(str::to_owned);
-        info.settings = local.settings().iter().cloned().collect();
+        if let Server::Local(local) = self {
+            local.describe(info);
+        }
     }
 
     /// Lets the guard take on a running server, or refuse it. A server that this program starts needs no guard.
@@ -147,7 +142,7 @@ impl Server {
     /// Starts it on an empty directory and waits until it accepts connections; does nothing for an address.
     pub fn start_fresh(&mut self) -> Result<(), BenchError> {
         match self {
-            Server::Remote(_) | Server::Secured(_) => Ok(()),
+            Server::Remote(_) => Ok(()),
             Server::Local(local) => {
                 local.wipe()?;
                 local.start()?;
@@ -160,7 +155,7 @@ impl Server {
     pub fn try_out(&mut self, flag: &Flag) -> Result<(), BenchError> {
         match self {
             Server::Local(_) => self.start_fresh().and_then(|()| self.stop()),
-            Server::Remote(_) | Server::Secured(_) => contact::connect(self.target(), flag).map(drop),
+            Server::Remote(_) => contact::connect(self.target(), flag).map(drop),
         }
     }
 

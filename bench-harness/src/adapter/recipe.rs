@@ -23,8 +23,6 @@ pub struct ServerHome {
 pub(super) struct Recipe {
     /// How it is started.
     pub(super) argv: Vec<String>,
-    /// Additional environment.
-    pub(super) environment: Vec<(String, String)>,
     /// Version, from the server or its jars.
     pub(super) version: Option<String>,
     /// Checksum of the executable; see `TargetInfo::sha256`.

@@ -8,12 +8,12 @@ use coreline_client::access::Protection;
 use crate::client::access::Access;
 use crate::error::BenchError;
 use crate::scenario::driver_protection;
-use crate::target::{Address, Target};
+use crate::target::Target;
 
 /// An address with TLS or SASL.
 #[derive(Clone, Debug)]
 pub struct Secured {
-    address: Address,
+    address: String,
     access: Access,
     config: PathBuf,
 }
@@ -35,17 +35,17 @@ impl Secured {
 
     /// The same with settings that are read already.
     pub(super) fn with(address: &str, protection: Protection, config: PathBuf) -> Secured {
-        Secured { address: Address(address.to_owned()), access: crate::client::names::access_to(address, &protection.into()), config }
+        Secured { address: address.to_owned(), access: crate::client::names::access_to(address, &protection.into()), config }
     }
 }
 
 impl Target for Secured {
     fn name(&self) -> String {
-        format!("{}://{}", self.access.protocol(), self.address.0)
+        format!("{}://{}", self.access.protocol(), self.address)
     }
 
     fn bootstrap(&self) -> String {
-        self.address.bootstrap()
+        self.address.clone()
     }
 
     fn tls(&self) -> Option<&Access> {
@@ -54,25 +54,5 @@ impl Target for Secured {
 
     fn client_config(&self) -> Option<&Path> {
         Some(&self.config)
-    }
-
-    fn pid(&self) -> Option<u32> {
-        None
-    }
-
-    fn start(&mut self) -> Result<(), BenchError> {
-        self.address.start()
-    }
-
-    fn stop(&mut self) -> Result<(), BenchError> {
-        self.address.stop()
-    }
-
-    fn kill(&mut self) -> Result<(), BenchError> {
-        self.address.kill()
-    }
-
-    fn wipe(&mut self) -> Result<(), BenchError> {
-        self.address.wipe()
     }
 }

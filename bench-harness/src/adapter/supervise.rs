@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use coreline_text::figures::list;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
@@ -26,22 +27,24 @@ use crate::cpus;
 
 /// Time limit for a response of the supervisor.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// The server to start.
-#[derive(Clone, Debug)]
-pub struct Launch {
-    /// Executable and arguments.
-    pub argv: Vec<String>,
-    /// Additional environment.
-    pub environment: Vec<(String, String)>,
+// The server to start: the arguments of `coreline-bench supervise`. A doc comment would replace the help of the command.
+#[derive(clap::Args)]
+pub(crate) struct Launch {
     /// File for its output; appended.
-    pub log: PathBuf,
+    #[arg(long)]
+    pub(super) log: PathBuf,
     /// Directories of its control groups.
-    pub cgroups: Vec<PathBuf>,
+    #[arg(long = "cgroup")]
+    pub(super) cgroups: Vec<PathBuf>,
     /// Directory to delete if this program ends without doing it.
-    pub dir: PathBuf,
+    #[arg(long)]
+    pub(super) dir: Option<PathBuf>,
     /// Its CPUs; empty: any.
-    pub cpus: Vec<usize>,
+    #[arg(long, value_delimiter = ',')]
+    pub(super) cpus: Vec<usize>,
+    /// Executable and arguments.
+    #[arg(last = true, required = true)]
+    pub(super) argv: Vec<String>,
 }
 
 /// The connection to a supervisor.
@@ -59,17 +62,19 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Starts the supervisor process, but not the server.
-    pub fn spawn(program: &Path, launch: &Launch) -> io::Result<Supervisor> {
+    pub(super) fn spawn(program: &Path, launch: &Launch) -> io::Result<Supervisor> {
         let mut command = Command::new(program);
-        command.arg("supervise").arg("--log").arg(&launch.log).arg("--dir").arg(&launch.dir);
+        command.arg("supervise").arg("--log").arg(&launch.log);
+        if let Some(dir) = &launch.dir {
+            command.arg("--dir").arg(dir);
+        }
         for cgroup in &launch.cgroups {
             command.arg("--cgroup").arg(cgroup);
         }
         if !launch.cpus.is_empty() {
-            let cpus: Vec<String> = launch.cpus.iter().map(usize::to_string).collect();
-            command.arg("--cpus").arg(cpus.join(","));
+            command.arg("--cpus").arg(list(&launch.cpus));
         }
-        command.arg("--").args(&launch.argv).envs(launch.environment.iter().map(|(k, v)| (k, v)));
+        command.arg("--").args(&launch.argv);
         let mut process = command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let (sender, answers) = channel();
         let commands = process.stdin.take();
@@ -135,9 +140,7 @@ impl Supervisor {
             }
         }
     }
-}
 
-impl Supervisor {
     /// Do not wait for the supervisor when this is dropped. It still stops the server and deletes the directory.
     pub(crate) fn leave_to_itself(&mut self) {
         self.is_left = true;
@@ -172,22 +175,8 @@ impl Drop for Supervisor {
     }
 }
 
-/// The supervisor process: its arguments after `supervise`.
-pub struct Orders {
-    /// File for the server's output.
-    pub log: PathBuf,
-    /// Control groups to join.
-    pub cgroups: Vec<PathBuf>,
-    /// Directory to delete at the end.
-    pub dir: Option<PathBuf>,
-    /// Its CPUs; empty: any.
-    pub cpus: Vec<usize>,
-    /// Executable and arguments.
-    pub argv: Vec<String>,
-}
-
 /// Runs as the supervisor until the input ends. Returns only after the server has ended.
-pub fn serve(orders: &Orders) -> io::Result<()> {
+pub(crate) fn serve(orders: &Launch) -> io::Result<()> {
     // Orphaned child processes of the server become children of this process, not of init.
     let _ = nix::sys::prctl::set_child_subreaper(true);
     // The server is started by this thread and inherits them.
@@ -231,7 +220,7 @@ pub fn serve(orders: &Orders) -> io::Result<()> {
     Ok(())
 }
 
-fn launch(orders: &Orders) -> io::Result<Child> {
+fn launch(orders: &Launch) -> io::Result<Child> {
     let (program, arguments) = orders.argv.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
     let log = OpenOptions::new().create(true).append(true).open(&orders.log)?;
     let mut command = Command::new(program);

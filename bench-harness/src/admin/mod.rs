@@ -207,18 +207,8 @@ impl Admin {
     }
 
     /// Creates topics named `names`, all alike, and waits until every partition has a leader.
+    /// `placed` has the replicas of each partition, or none for the server's choice.
     pub(crate) fn create_topics(
-        &mut self,
-        names: &[String],
-        partitions: u32,
-        replication: i16,
-        config: &BTreeMap<String, String>,
-    ) -> io::Result<()> {
-        self.create_placed(names, partitions, replication, config, &[])
-    }
-
-    /// The same with the replicas of each partition, or with none for the server's choice.
-    pub(crate) fn create_placed(
         &mut self,
         names: &[String],
         partitions: u32,

@@ -120,22 +120,18 @@ impl Arguments {
         let levels = self.load_levels.as_deref().map_or(Ok(Vec::new()), compare::parse_levels);
         let levels = levels.map_err(|why| BenchError::Config(format!("--load-levels: {why}")))?;
         self.server.check(&[&targets[0], &targets[1]])?;
+        let objective = self.objective.as_deref().map(Objective::parse).transpose();
         let plan = Plan {
             pairs: self.pairs,
             noise_pairs: self.noise_pairs,
             keep: self.keep,
             keep_max: self.keep_max,
             levels,
-            objective: self
-                .objective
-                .as_deref()
-                .map(Objective::parse)
-                .transpose()
-                .map_err(|error| BenchError::Config(error.to_string()))?,
+            objective: objective.map_err(|error| BenchError::Config(error.to_string()))?,
             repeat_late: self.repeat_late,
             seed: self.seed,
             around: self.server.around(),
-            probe: self.server.probe_time(),
+            probe: self.server.around().probe,
         };
         compare::check(&scenario, &plan)?;
         check_writable(&[&self.json, &self.html])?;
@@ -171,7 +167,7 @@ impl Arguments {
         servers.iter_mut().try_for_each(|server| server.admit(&mut scenario.guard, self.server.consent, bytes, flag))?;
         let live = std::cell::RefCell::new(live);
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
-        let result = compare::run_in(series, scenario, &mut servers, plan, flag, &mut show, &mut |what, measured| {
+        let result = compare::run(series, scenario, &mut servers, plan, flag, &mut show, &mut |what, measured| {
             live.borrow_mut().line(&measured.map_or(what.to_string(), |measured| line(what, measured)));
         })?;
         // Dropping the caches restarts a server, which makes its JVM cold.

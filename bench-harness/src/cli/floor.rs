@@ -12,7 +12,7 @@ use crate::compare::{self, Plan};
 use crate::disk::Disk;
 use crate::error::BenchError;
 use crate::floor::promise::{Best, promises};
-use crate::floor::{self, Storing};
+use crate::floor::{self, Server};
 use crate::interrupt::Flag;
 use crate::result::RunResult;
 use crate::result::comparison::CompareResult;
@@ -40,10 +40,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let address = listener.local_addr().map_err(failed)?;
     let Some((route, dir)) = arguments.store.zip(arguments.dir.as_ref()) else {
         print(&format!("listening on {address}; records are acknowledged and thrown away\n"))?;
-        match floor::serve(&listener).map_err(failed)? {}
+        match Server::default().serve(&listener).map_err(failed)? {}
     };
     let failed = |error| BenchError::host(format!("--store {route}"), error);
-    let server = Storing::open(dir, route).map_err(failed)?;
+    let server = Server::storing(dir, route).map_err(failed)?;
     print(&format!("listening on {address}; records are kept in {}, and cannot be read after a restart\n", dir.display()))?;
     match server.serve(&listener).map_err(failed)? {}
 }

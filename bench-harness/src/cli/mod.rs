@@ -94,7 +94,7 @@ enum Command {
     },
     /// Starts and stops one server for this program.
     #[command(hide = true)]
-    Supervise(SuperviseArguments),
+    Supervise(supervise::Launch),
     /// Makes and removes one loop device for this program.
     #[command(hide = true)]
     KeepDisk(ServerArguments),
@@ -138,20 +138,6 @@ fn host(arguments: &HostArguments) -> Result<u8, BenchError> {
     let (seconds, spin_us, realtime) = (arguments.seconds, arguments.spin_us, arguments.realtime);
     let attempt = crate::load::pacing::Attempt { rate, seconds, spin_us, cpus, realtime };
     print_json(&crate::load::pacing::measure(&attempt).map_err(|error| BenchError::host("pacing", error))?)
-}
-
-#[derive(Args)]
-struct SuperviseArguments {
-    #[arg(long)]
-    log: PathBuf,
-    #[arg(long)]
-    cgroup: Vec<PathBuf>,
-    #[arg(long)]
-    dir: Option<PathBuf>,
-    #[arg(long, default_value = "")]
-    cpus: String,
-    #[arg(last = true, required = true)]
-    argv: Vec<String>,
 }
 
 /// The scenario and its changes.
@@ -342,10 +328,6 @@ impl ServerArguments {
         around
     }
 
-    fn probe_time(&self) -> Option<Duration> {
-        self.around().probe
-    }
-
     /// Rejects options without effect: limits for a server that this program does not start, and --admin for one that it does.
     fn check(&self, targets: &[&Spec]) -> Result<(), BenchError> {
         let refuse = |what: &str| Err(BenchError::Config(what.to_string()));
@@ -427,12 +409,8 @@ pub fn main() -> ExitCode {
             let written = manual::man(definition(), folder.as_deref());
             written.map_err(|error| BenchError::host("writing man pages", error)).and_then(|text| print(&text))
         }
-        Command::Supervise(SuperviseArguments { log, cgroup, dir, cpus, argv }) => {
-            let serve = |cpus| supervise::serve(&supervise::Orders { log, cgroups: cgroup, dir, cpus, argv });
-            cpus::parse(&cpus)
-                .map_err(BenchError::Config)
-                .and_then(|cpus| serve(cpus).map_err(|error| BenchError::host("supervising a server", error)))
-                .map(|()| EXIT_OK)
+        Command::Supervise(launch) => {
+            supervise::serve(&launch).map(|()| EXIT_OK).map_err(|error| BenchError::host("supervising a server", error))
         }
     };
     match outcome {

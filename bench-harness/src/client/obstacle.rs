@@ -4,7 +4,8 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind};
 
 /// What keeps this client from a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Obstacle {
     /// A host name does not resolve here.
     Name,
@@ -30,16 +31,6 @@ impl Obstacle {
 
     pub(crate) fn of(error: &io::Error) -> Option<Obstacle> {
         Some(error.get_ref()?.downcast_ref::<Marked>()?.obstacle)
-    }
-
-    /// As a cause.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Obstacle::Name => "name",
-            Obstacle::Certificate => "certificate",
-            Obstacle::Login => "login",
-            Obstacle::Rights => "rights",
-        }
     }
 }
 

@@ -18,12 +18,7 @@ use crate::identity::client_id;
 const FLEXIBLE_FROM: i16 = 9;
 
 /// Appends a request's head up to the first topic: size (filled in by [`finish`]), header, transactional id, acks, timeout, topic count.
-pub fn head(out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
-    head_of(None, out, version, correlation, acks, timeout_ms, topics);
-}
-
-/// The same for a producer that may have a transactional id.
-pub(crate) fn head_of(id: Option<&str>, out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
+pub(crate) fn head(id: Option<&str>, out: &mut Vec<u8>, version: i16, correlation: i32, acks: i16, timeout_ms: i32, topics: usize) {
     header(out, version, correlation, client_id());
     terms(out, version, id, acks, timeout_ms, topics);
 }
@@ -155,7 +150,7 @@ mod tests {
     fn a_request_reads_as_what_it_was_meant_to_be() {
         for version in 3..=13 {
             let mut out = Vec::new();
-            head(&mut out, version, 77, -1, 30_000, 2);
+            head(None, &mut out, version, 77, -1, 30_000, 2);
             topic(&mut out, version, "a", TopicId([1; 16]), 1);
             partition(&mut out, version, 5, 3);
             out.put(b"one");

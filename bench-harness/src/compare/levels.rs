@@ -103,7 +103,7 @@ mod tests {
 
     fn block(side: Side, records: f64) -> Measured {
         let block = Block { side, pair: 0, noise: false, level: None };
-        Measured { figures: BTreeMap::from([(CAPACITY.to_string(), records)]), ..Measured::of(block) }
+        Measured { figures: BTreeMap::from([(CAPACITY.to_string(), records)]), block, ..Measured::default() }
     }
 
     #[test]

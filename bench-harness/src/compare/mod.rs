@@ -79,19 +79,9 @@ pub struct Plan {
 
 /// Compares two targets. `tell` is called after every block, and after a warm-up without one. Raising `flag` ends the comparison with the
 /// complete pairs, and so does a target that fails.
-pub fn run(
-    scenario: &Scenario,
-    servers: &mut [Server; 2],
-    plan: &Plan,
-    flag: &Flag,
-    progress: &mut dyn FnMut(Progress<'_>),
-    tell: &mut dyn FnMut(&str, Option<&Measured>),
-) -> Result<CompareResult, BenchError> {
-    run_in(None, scenario, servers, plan, flag, progress, tell)
-}
-
-/// [`run()`], perhaps as part of a series. There a kept Kafka may be running already, and it is left paused for the next comparison.
-pub(crate) fn run_in(
+///
+/// In a series a kept Kafka may be running already, and it is left paused for the next comparison.
+pub(crate) fn run(
     series: Option<Series>,
     scenario: &Scenario,
     servers: &mut [Server; 2],
@@ -376,7 +366,7 @@ impl Collected {
         let (verdict, errors, started_unix_ms) = (result.verdict.clone(), result.errors.clone(), result.started_unix_ms);
         let stalled_s = figures::stalled_s(result);
         let pauses = result.stages.as_ref().and_then(|stages| StageReport::deserialize(stages).ok()).unwrap_or_default().pauses;
-        Measured { pauses, figures: kept, verdict, errors, started_unix_ms, steal_s, stalled_s, ..Measured::of(block) }
+        Measured { pauses, figures: kept, verdict, errors, started_unix_ms, steal_s, stalled_s, block, ..Measured::default() }
     }
 
     fn finish(self, scenario: &Scenario, plan: &Plan, kept: bool, interrupted: bool, disk: Option<DiskProbes>) -> CompareResult {

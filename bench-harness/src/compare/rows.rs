@@ -74,7 +74,7 @@ mod tests {
     use crate::stats::Winner;
 
     fn measured(block: Block, name: &str, value: f64) -> Measured {
-        Measured { figures: BTreeMap::from([(name.to_string(), value)]), ..Measured::of(block) }
+        Measured { figures: BTreeMap::from([(name.to_string(), value)]), block, ..Measured::default() }
     }
 
     fn compared(pairs: usize, noise_pairs: usize, value: impl Fn(usize, Block) -> f64) -> Row {

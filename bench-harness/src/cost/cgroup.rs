@@ -12,7 +12,7 @@ use coreline_tuning::proc::cgroups;
 use coreline_tuning::proc::mounts::{self, Mount};
 
 /// Prefix of the directories' names, followed by the process id of their creator.
-pub(super) const PREFIX: &str = "coreline-bench-";
+const PREFIX: &str = "coreline-bench-";
 
 /// A control group; removed when dropped.
 #[derive(Debug)]
@@ -23,14 +23,18 @@ pub struct Cgroup {
 impl Cgroup {
     /// Creates one, or none without permission.
     pub fn create() -> Option<Cgroup> {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let parent = own_group()?;
-        remove_leftovers(&parent);
-        let path = parent.join(format!("{PREFIX}{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed)));
-        fs::create_dir(&path).ok()?;
-        let group = Cgroup { path };
+        let group = Cgroup::below(&own_group()?).ok()?;
         // Without these files the group is useless.
         (group.path.join("cgroup.procs").exists() && group.cpu_us().is_some()).then_some(group)
+    }
+
+    /// Creates one in a hierarchy of either version.
+    pub(super) fn below(parent: &Path) -> std::io::Result<Cgroup> {
+        static NUMBER: AtomicU32 = AtomicU32::new(0);
+        remove_leftovers(parent);
+        let path = parent.join(format!("{PREFIX}{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed)));
+        fs::create_dir(&path)?;
+        Ok(Cgroup { path })
     }
 
     /// Its directory.
@@ -79,7 +83,7 @@ fn mount_point(mounts: &[Mount]) -> Option<PathBuf> {
 }
 
 /// Removes the groups of killed runs; groups in use cannot be removed.
-pub(super) fn remove_leftovers(parent: &Path) {
+fn remove_leftovers(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let maker = name.to_str().and_then(|name| name.strip_prefix(PREFIX)).and_then(|rest| rest.split('-').next());

@@ -6,52 +6,25 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use coreline_tuning::proc::{cgroups, mounts};
 
-use super::cgroup::{Cgroup, PREFIX, remove_group, remove_leftovers};
+use super::cgroup::Cgroup;
 use crate::units::Unit;
-
-/// A group of version 1 with a limit; removed when dropped.
-#[derive(Debug)]
-pub struct MemoryGroup {
-    path: PathBuf,
-}
-
-impl MemoryGroup {
-    /// Limits the server's group, or creates one of version 1 that the server must join.
-    pub fn limit(group: Option<&Cgroup>, bytes: u64) -> io::Result<Option<MemoryGroup>> {
-        let max = group.map(|group| group.path().join("memory.max")).filter(|path| path.exists());
-        if let Some(max) = max {
-            fs::write(&max, bytes.to_string())?;
-            // Otherwise memory would only move to the swap.
-            let swap = max.with_file_name("memory.swap.max");
-            return if swap.exists() { fs::write(swap, "0").map(|()| None) } else { Ok(None) };
-        }
-        let none =
-            || io::Error::other("cannot create a control group with the memory controller (needs cgroup v2 delegation or cgroup v1)");
-        let parent =
-            version_one(&fs::read_to_string("/proc/self/mountinfo")?, &fs::read_to_string("/proc/self/cgroup")?).ok_or_else(none)?;
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        remove_leftovers(&parent);
-        let path = parent.join(format!("{PREFIX}{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed)));
-        fs::create_dir(&path)?;
-        let group = MemoryGroup { path };
-        fs::write(group.path.join("memory.limit_in_bytes"), bytes.to_string())?;
-        Ok(Some(group))
+/// Limits the server's group, or creates one of version 1 that the server must join.
+pub fn limit_memory(group: Option<&Cgroup>, bytes: u64) -> io::Result<Option<Cgroup>> {
+    let max = group.map(|group| group.path().join("memory.max")).filter(|path| path.exists());
+    if let Some(max) = max {
+        fs::write(&max, bytes.to_string())?;
+        // Otherwise memory would only move to the swap.
+        let swap = max.with_file_name("memory.swap.max");
+        return if swap.exists() { fs::write(swap, "0").map(|()| None) } else { Ok(None) };
     }
-
-    /// Its directory.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-impl Drop for MemoryGroup {
-    fn drop(&mut self) {
-        remove_group(&self.path);
-    }
+    let none = || io::Error::other("cannot create a control group with the memory controller (needs cgroup v2 delegation or cgroup v1)");
+    let parent = version_one(&fs::read_to_string("/proc/self/mountinfo")?, &fs::read_to_string("/proc/self/cgroup")?).ok_or_else(none)?;
+    let group = Cgroup::below(&parent)?;
+    fs::write(group.path().join("memory.limit_in_bytes"), bytes.to_string())?;
+    Ok(Some(group))
 }
 
 /// Directory of the group of version 1's memory controller that this process is in.

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use cgroup::{Cgroup, remove_group};
 pub use host_counts::{HostCounts, HostLoad, steal_ticks};
-pub use memory_group::{MemoryGroup, parse_size};
+pub use memory_group::{limit_memory, parse_size};
 pub use process::ProcessCounts;
 pub(crate) use process::descendants;
 pub use syscalls::SyscallCounter;
@@ -145,10 +145,6 @@ fn spent(begin: &Moment, end: &Moment, seconds: f64, calls: Result<u64, String>)
         }
     };
     let cpu_s = cpu_us as f64 / 1e6;
-    let (system_calls, system_calls_missing) = match calls {
-        Ok(calls) => (Some(calls), None),
-        Err(why) => (None, Some(why)),
-    };
     ServerSpent {
         cpu_s,
         cpu_user_s: user_us as f64 / 1e6,
@@ -164,8 +160,8 @@ fn spent(begin: &Moment, end: &Moment, seconds: f64, calls: Result<u64, String>)
         disk_written_bytes: now.disk_written_bytes.saturating_sub(before.disk_written_bytes),
         read_call_bytes: now.read_call_bytes.saturating_sub(before.read_call_bytes),
         write_call_bytes: now.write_call_bytes.saturating_sub(before.write_call_bytes),
-        system_calls,
-        system_calls_missing,
+        system_calls: calls.as_ref().ok().copied(),
+        system_calls_missing: calls.err(),
     }
 }
 

@@ -11,9 +11,10 @@ use coreline_wire::header::{decode_request, encode_response_header};
 use coreline_wire::message::share::{ShareRequest, ShareResponse};
 use coreline_wire::message::{Chunk, FetchRequest, ProduceRequest};
 
+use super::control;
 use super::records::Topics;
 use super::shares::{self, Session};
-use super::{control, invalid};
+use crate::client::request::malformed;
 
 /// The buffer doubles from the first size to the second while reads fill it, and further only for one large request.
 const READ_BYTES: (usize, usize) = (4 << 10, 1 << 20);
@@ -106,7 +107,7 @@ impl Client {
         let Some((size, rest)) = self.input[self.unread.clone()].split_first_chunk::<4>() else { return Ok(None) };
         let (size, from) = (u32::from_be_bytes(*size) as usize, self.unread.start + 4);
         if size > REQUEST_BYTES_MAX {
-            return Err(invalid(format!("a request of {size} bytes; the floor has no TLS, and takes {REQUEST_BYTES_MAX}")));
+            return Err(malformed(format!("a request of {size} bytes; the floor has no TLS, and takes {REQUEST_BYTES_MAX}")));
         }
         Ok((size <= rest.len()).then_some(from..from + size))
     }
@@ -131,11 +132,11 @@ impl Client {
     }
 
     fn take(&mut self, frame: &Bytes, topics: &mut Topics, now_ns: u64) -> io::Result<()> {
-        let (head, body) = decode_request(frame).map_err(invalid)?;
-        let api = ApiKey::from_code(head.api_key).ok_or_else(|| invalid(format!("API {} is not served", head.api_key)))?;
+        let (head, body) = decode_request(frame).map_err(malformed)?;
+        let api = ApiKey::from_code(head.api_key).ok_or_else(|| malformed(format!("API {} is not served", head.api_key)))?;
         let (version, mut answer) = (head.api_version, BytesMut::with_capacity(128));
         if api != ApiKey::ApiVersions && !control::serves(api, version) {
-            return Err(invalid(format!("{} v{version} is not served", api.name())));
+            return Err(malformed(format!("{} v{version} is not served", api.name())));
         }
         answer.resize(4, 0);
         encode_response_header(&mut answer, api, version, head.correlation_id);
@@ -143,10 +144,10 @@ impl Client {
             ApiKey::Fetch | ApiKey::ShareFetch => {
                 let body = Bytes::copy_from_slice(&body);
                 let (wait_ms, request) = if api == ApiKey::Fetch {
-                    let request = FetchRequest::decode(&body, version).map_err(invalid)?;
+                    let request = FetchRequest::decode(&body, version).map_err(malformed)?;
                     (request.max_wait_ms, Asked::Fetch(request))
                 } else {
-                    let request = ShareRequest::decode(api, &body, version).map_err(invalid)?;
+                    let request = ShareRequest::decode(api, &body, version).map_err(malformed)?;
                     self.session.update(&request, topics);
                     (request.limits.max_wait_ms, Asked::Share(request))
                 };
@@ -155,12 +156,12 @@ impl Client {
                 return Ok(());
             }
             ApiKey::ShareAcknowledge => {
-                let request = ShareRequest::decode(api, &body, version).map_err(invalid)?;
+                let request = ShareRequest::decode(api, &body, version).map_err(malformed)?;
                 self.queue(answer, pieces_of(&shares::acknowledged(&request), api, version), None);
                 return Ok(());
             }
             ApiKey::Produce => {
-                let request = ProduceRequest::decode(&body, version).map_err(invalid)?;
+                let request = ProduceRequest::decode(&body, version).map_err(malformed)?;
                 topics.produce(&request).encode(version, &mut answer);
                 if request.acks != 0 {
                     self.queue(answer, Vec::new(), Some(topics.ticket()).filter(|ticket| *ticket > topics.durable()));

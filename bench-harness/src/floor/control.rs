@@ -18,7 +18,8 @@ use kafka_protocol::messages::{self as kafka, BrokerId, TopicName};
 use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 
 use super::records::Topics;
-use super::{invalid, shares};
+use super::shares;
+use crate::client::request::malformed;
 
 const NODE: BrokerId = BrokerId(1);
 /// Each API with its versions, which end before the forms for several groups or members.
@@ -104,13 +105,13 @@ impl Call<'_> {
                 kafka::DescribeLogDirsResponse::default().with_results(topics.logs.iter().map(|_| Default::default()).collect())
             }),
             ApiKey::ShareGroupHeartbeat => self.reply(|asked| shares::heartbeat(asked, topics)),
-            other => Err(invalid(format!("{} is not served", other.name()))),
+            other => Err(malformed(format!("{} is not served", other.name()))),
         }
     }
 
     fn reply<R: Request>(self, decide: impl FnOnce(R) -> R::Response) -> io::Result<()> {
-        let mut body = fence::admit(R::KEY, self.version, &self.body).map_err(invalid)?;
-        decide(R::decode(&mut body, self.version).map_err(invalid)?).encode(self.answer, self.version).map_err(invalid)
+        let mut body = fence::admit(R::KEY, self.version, &self.body).map_err(malformed)?;
+        decide(R::decode(&mut body, self.version).map_err(malformed)?).encode(self.answer, self.version).map_err(malformed)
     }
 
     fn versions(self) -> io::Result<()> {
@@ -121,7 +122,7 @@ impl Call<'_> {
         let is_served = serves(ApiKey::ApiVersions, self.version);
         let (error, version) = if is_served { (ErrorCode::None, self.version) } else { (ErrorCode::UnsupportedVersion, 0) };
         let response = kafka::ApiVersionsResponse::default().with_error_code(error.code()).with_api_keys(keys.into());
-        response.encode(self.answer, version).map_err(invalid)
+        response.encode(self.answer, version).map_err(malformed)
     }
 }
 

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
+use std::path::Path;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::client::Client;
 use super::records::Topics;
-use super::store::{Disk, LogsState};
+use super::store::{Disk, LogsState, Sizes};
 use crate::client::poll::Poll;
 use crate::clock::now_ns;
+use crate::result::floor::Route;
 
 const LISTENER: u64 = 0;
 const DISK: u64 = 1;
@@ -20,7 +22,9 @@ const TICK_NS: u64 = 10_000_000;
 /// The timer still takes this time.
 const NEVER_NS: u64 = 1 << 62;
 
-pub(super) struct Server {
+/// The default one stores nothing.
+#[derive(Default)]
+pub(crate) struct Server {
     topics: Topics,
     disk: Option<Disk>,
     clients: BTreeMap<u64, Client>,
@@ -33,19 +37,14 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn new(store: Option<(LogsState, Disk)>) -> Server {
-        let (logs, disk) = store.unzip();
-        Server {
-            topics: Topics::new(logs),
-            disk,
-            clients: BTreeMap::new(),
-            waiting: BTreeSet::new(),
-            held: BTreeSet::new(),
-            busy: Vec::new(),
-        }
+    /// The storing floor with its files and its memory prepared. `dir` must be new or empty.
+    pub(crate) fn storing(dir: &Path, route: Route) -> io::Result<Server> {
+        let disk = Disk::open(dir, route, Sizes::default())?;
+        Ok(Server { topics: Topics::new(Some(LogsState::new(route, Sizes::default()))), disk: Some(disk), ..Server::default() })
     }
 
-    pub(super) fn serve(mut self, listener: &TcpListener) -> io::Result<Infallible> {
+    /// Serves until the process ends, or a write fails. Connections beyond the limit of open files wait.
+    pub(crate) fn serve(mut self, listener: &TcpListener) -> io::Result<Infallible> {
         let mut poll = Poll::new(0)?;
         let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
         setrlimit(Resource::RLIMIT_NOFILE, files, files)?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::carried::{Payload, Secrets};
 use super::clocks::Moment;
 use super::line::{Heard, Line, Mouth};
-use super::messages::{Cue, Done, Failure, Order, Program, Report, Second, Stages, Task};
+use super::messages::{Cue, Done, Failure, Order, Program, Report, Second, Task};
 use crate::adapter::Server;
 use crate::cpus;
 use crate::error::{BenchError, EXIT_USAGE};
@@ -19,6 +19,7 @@ use crate::probe;
 use crate::run::session::{self, Around};
 use crate::run::{self, Cues, Progress};
 use crate::scenario;
+use crate::stages::sampled::Unsampled;
 
 /// Without a leader, a run gets so long to delete its topics.
 const LAST_WAIT: Duration = Duration::from_secs(30);
@@ -30,15 +31,8 @@ pub(crate) fn follow(timeout: Duration, flag: &Flag) -> io::Result<()> {
     let (sender, orders) = sync_channel(ORDERS_MAX);
     let mut line = Line::open(io::stdin(), io::stdout(), move |heard| drop(sender.send(heard)))?;
     line.mouth.say(&Report::Hello(Program::own()));
-    let mut follower = Follower {
-        mouth: line.mouth.clone(),
-        flag: Arc::clone(flag),
-        cues: Arc::default(),
-        payload: None,
-        run: None,
-        has_said_ready: false,
-        has_said_warm: false,
-    };
+    let job = Job { mouth: line.mouth.clone(), flag: Arc::clone(flag), cues: Arc::default() };
+    let mut follower = Follower { job, payload: None, run: None, has_said_ready: false, has_said_warm: false };
     while line.silence() <= timeout && (follower.run.is_some() || !interrupt::is_raised(flag)) {
         match orders.recv_timeout(LOOK) {
             Ok(Heard::Message(order)) => follower.obey(order)?,
@@ -56,9 +50,7 @@ pub(crate) fn follow(timeout: Duration, flag: &Flag) -> io::Result<()> {
 }
 
 struct Follower {
-    mouth: Mouth,
-    flag: Flag,
-    cues: Arc<Cues>,
+    job: Job,
     payload: Option<Payload>,
     run: Option<JoinHandle<()>>,
     has_said_ready: bool,
@@ -71,19 +63,18 @@ impl Follower {
             Order::Payload(payload) => self.payload = Some(payload),
             Order::Task(task) if self.run.is_none() => self.run = Some(self.begin(task)?),
             Order::Task(_) => {}
-            Order::Cue(Cue::ReadClocks) => self.mouth.say(&Report::Clocks(Moment::now())),
-            Order::Cue(Cue::StartAt { ns }) => _ = self.cues.start_ns.set(ns),
-            Order::Cue(Cue::MeasureFrom { second }) => _ = self.cues.measure_from_s.set(second),
-            Order::Cue(Cue::EndEarly) => self.cues.ends_early.store(true, Ordering::Relaxed),
-            Order::Cue(Cue::Stop) => self.flag.store(true, Ordering::Relaxed),
+            Order::Cue(Cue::ReadClocks) => self.job.mouth.say(&Report::Clocks(Moment::now())),
+            Order::Cue(Cue::StartAt { ns }) => _ = self.job.cues.start_ns.set(ns),
+            Order::Cue(Cue::MeasureFrom { second }) => _ = self.job.cues.measure_from_s.set(second),
+            Order::Cue(Cue::EndEarly) => self.job.cues.ends_early.store(true, Ordering::Relaxed),
+            Order::Cue(Cue::Stop) => self.job.flag.store(true, Ordering::Relaxed),
         }
         Ok(())
     }
 
     fn begin(&mut self, task: Box<Task>) -> io::Result<JoinHandle<()>> {
-        let _ = self.cues.run_id.set(task.run_id);
-        let job = Job { mouth: self.mouth.clone(), flag: Arc::clone(&self.flag), cues: Arc::clone(&self.cues) };
-        let payload = self.payload.take();
+        let _ = self.job.cues.run_id.set(task.run_id);
+        let (job, payload) = (self.job.clone(), self.payload.take());
         std::thread::Builder::new().name("run".into()).spawn(move || {
             // The leader waits for a last word, and the line would go on giving signs of life.
             let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| job.run(*task, payload)));
@@ -96,18 +87,19 @@ impl Follower {
     }
 
     fn report(&mut self) {
-        if !self.has_said_ready && self.cues.is_ready.load(Ordering::Relaxed) {
+        if !self.has_said_ready && self.job.cues.is_ready.load(Ordering::Relaxed) {
             self.has_said_ready = true;
-            self.mouth.say(&Report::Ready);
+            self.job.mouth.say(&Report::Ready);
         }
-        if !self.has_said_warm && self.cues.is_warm.load(Ordering::Relaxed) {
+        if !self.has_said_warm && self.job.cues.is_warm.load(Ordering::Relaxed) {
             self.has_said_warm = true;
-            self.mouth.say(&Report::Warm);
+            self.job.mouth.say(&Report::Warm);
         }
     }
 }
 
 /// What the thread of the run has.
+#[derive(Clone)]
 struct Job {
     mouth: Mouth,
     flag: Flag,
@@ -128,8 +120,8 @@ impl Job {
         let observed = admitted
             .and_then(|()| session::observe(&scenario, &mut server, &around, &self.flag, Some(&self.cues), &mut |event| self.tell(&event)));
         let mut done = match observed {
-            Ok((result, sampled)) => Done { result: result.unless_stopped()?, stages: sampled.into() },
-            Err(BenchError::Interrupted) => Done { result: run::interrupted(&scenario, &task.brokers), stages: Stages::NotKept },
+            Ok((result, sampled)) => Done { result: result.unless_stopped()?, sampled },
+            Err(BenchError::Interrupted) => Done { result: run::interrupted(&scenario, &task.brokers), sampled: Err(Unsampled::NotKept) },
             Err(error) => return Err(error),
         };
         done.result.host = Some(probe::host());

@@ -10,7 +10,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 const NOTICE_NS: u64 = 400_000_000;
 
 /// The leader's view of a run, once each host has its task.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LeadState {
     hosts: Vec<Host>,
     /// A run with a backlog that ends early would be blamed for not reading it.
@@ -41,14 +41,7 @@ pub(super) struct Outcome {
 
 impl LeadState {
     pub(super) fn new(hosts: usize, may_end_early: bool) -> LeadState {
-        LeadState {
-            hosts: (0..hosts).map(|_| Host::default()).collect(),
-            may_end_early,
-            is_interrupted: false,
-            start_ns: None,
-            has_ended_warm_up: false,
-            ending: None,
-        }
+        LeadState { hosts: (0..hosts).map(|_| Host::default()).collect(), may_end_early, ..LeadState::default() }
     }
 
     pub(super) fn hear(&mut self, host: usize, report: Report, heard: Moment) {
@@ -192,7 +185,7 @@ mod tests {
     #[test]
     fn a_host_that_was_stopped_by_somebody_else_is_missing() {
         let interrupted = || {
-            let mut done = Box::<Done>::default();
+            let mut done = Box::new(Done { result: Default::default(), sampled: Err(crate::stages::sampled::Unsampled::NotKept) });
             done.result.interrupted = true;
             Report::Done(done)
         };

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use coreline_health::latency::{Missing, NodeSamples, Samples};
 use serde::{Deserialize, Serialize};
 
 use super::carried::{Payload, Secrets};
@@ -106,10 +105,10 @@ pub(super) struct Second {
 }
 
 /// A run that has a result.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Done {
     pub(super) result: RunResult,
-    pub(super) stages: Stages,
+    pub(super) sampled: Result<Sampled, Unsampled>,
 }
 
 /// A run that has none.
@@ -118,47 +117,6 @@ pub(super) struct Failure {
     pub(super) why: String,
     /// The user's input is wrong, not the host or the cluster.
     pub(super) is_usage: bool,
-}
-
-/// The nodes' samples, as far as they hold on another host.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) enum Stages {
-    Sampled {
-        nodes: Vec<NodeSamples>,
-        missing: Vec<(i32, String)>,
-        #[serde(default)]
-        is_mixed: bool,
-    },
-    #[default]
-    NotKept,
-    Failed(String),
-}
-
-impl From<Result<Sampled, Unsampled>> for Stages {
-    fn from(sampled: Result<Sampled, Unsampled>) -> Stages {
-        match sampled {
-            Ok(Sampled { samples, is_mixed, .. }) => Stages::Sampled {
-                nodes: samples.nodes,
-                missing: samples.missing.into_iter().map(|it| (it.node, it.why)).collect(),
-                is_mixed,
-            },
-            Err(Unsampled::NotKept) => Stages::NotKept,
-            Err(Unsampled::Failed(why)) => Stages::Failed(why),
-        }
-    }
-}
-
-impl From<Stages> for Result<Sampled, Unsampled> {
-    fn from(stages: Stages) -> Result<Sampled, Unsampled> {
-        match stages {
-            Stages::Sampled { nodes, missing, is_mixed } => {
-                let missing = missing.into_iter().map(|(node, why)| Missing { node, why }).collect();
-                Ok(Sampled { samples: Samples { nodes, missing }, is_mixed, ..Sampled::default() })
-            }
-            Stages::NotKept => Err(Unsampled::NotKept),
-            Stages::Failed(why) => Err(Unsampled::Failed(why)),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use crate::conclusion::decide;
 use crate::objective::{Comparison, Figure, Objective, Term};
 use crate::result::conclusion::{Conclusion, Holds};
-use crate::result::{ConsumerDelivery, RunResult, Validity};
+use crate::result::{ConsumerDelivery, Metric, RunResult, Validity};
 use crate::scenario::{Scenario, Shape};
 use crate::stats::latency::Recorder;
 
@@ -66,7 +66,7 @@ fn best_case(present: &RunResult, scenario: &Scenario, planned: u64) -> RunResul
     // Each set of consumers times each record.
     let timed_sets: u64 = scenario.consumers.iter().filter(|set| set.latency).map(|set| u64::from(set.copies)).sum();
     for (metric, latency) in &mut measured.latency {
-        let samples = if metric.name().starts_with("e2e") { planned * timed_sets } else { planned };
+        let samples = if matches!(metric, Metric::E2eResponse | Metric::E2eService) { planned * timed_sets } else { planned };
         let mut instant = Recorder::default();
         instant.record(0, samples.saturating_sub(latency.count()));
         instant.take().iter().for_each(|more| latency.merge(more));

@@ -38,7 +38,7 @@ pub(super) fn sum(scenario: &Scenario, shares: &[Share], members: Vec<Member>, o
     for (host, Member { name, outcome, .. }) in members.into_iter().enumerate() {
         let Ok(done) = outcome.end else { continue };
         if host == 0 {
-            sampled = done.stages.into();
+            sampled = done.sampled;
         }
         parts.push(Part { name, result: done.result });
     }
@@ -196,7 +196,7 @@ mod tests {
 
     /// A host of a run of 10 s at 2,000 records/s, which has measured so many seconds. Some of its records took 50 ms, the others 1 ms.
     fn measured(seconds: u64, slow: u64) -> Result<Box<Done>, Failure> {
-        let mut done = Box::<Done>::default();
+        let mut done = Box::new(Done { result: RunResult::default(), sampled: Err(Unsampled::NotKept) });
         let mut recorder = Recorder::default();
         recorder.record(1_000_000, seconds * 1_000 - slow);
         (0..slow).for_each(|_| recorder.record(50_000_000, 1));

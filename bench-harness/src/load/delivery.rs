@@ -54,7 +54,7 @@ impl Sent {
 }
 
 /// The streams as one set of consumers received them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Checker {
     streams: Vec<Stream>,
     /// Records seen, repeats included.
@@ -85,18 +85,7 @@ struct Stream {
 impl Checker {
     /// A checker of so many streams.
     pub fn new(streams: usize) -> Checker {
-        Checker {
-            streams: vec![Stream::default(); streams],
-            received: 0,
-            duplicates: 0,
-            reordered: 0,
-            corrupt: 0,
-            foreign: 0,
-            aborted: 0,
-            forgotten: 0,
-            overflowed: false,
-            is_ordered: true,
-        }
+        Checker { streams: vec![Stream::default(); streams], is_ordered: true, ..Checker::default() }
     }
 
     /// Allows any order, with a gap for each record that a share group can have in flight.

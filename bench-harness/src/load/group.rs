@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use coreline_client::text;
 use coreline_wire::decode::Decoder;
 use coreline_wire::encode::Sink;
 use coreline_wire::primitive::put_nullable_string;
@@ -20,13 +21,13 @@ use kafka_protocol::messages::{
     offset_fetch_request::OffsetFetchRequestTopic,
     sync_group_request::SyncGroupRequestAssignment,
 };
-use kafka_protocol::protocol::{Decodable, Request, StrBytes};
+use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::group_heartbeat::{self, Heartbeats};
 use super::link::Link;
 use super::reader::ReaderSet;
 use super::shared::Context;
-use crate::client::request::encode;
+use crate::client::request::{decode, encode, kind_of, malformed};
 use crate::client::topology::{PartitionNumber, TopicRef, Topology};
 use crate::clock::now_ns;
 
@@ -73,14 +74,6 @@ pub struct Membership {
     first_offsets: Vec<i64>,
     /// Number of its rebalances.
     pub rebalances: u64,
-}
-
-pub(super) fn text(s: &str) -> StrBytes {
-    StrBytes::from_string(s.to_string())
-}
-
-pub(super) fn malformed(e: impl std::fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, e.to_string())
 }
 
 impl Membership {
@@ -290,7 +283,7 @@ impl Membership {
 
     pub(super) fn on_readable(set: &mut ReaderSet, m: usize, c: &mut Context<'_>) {
         if let Err(error) = Self::read(set, m, c) {
-            Self::disconnect(set, m, if error.kind() == ErrorKind::InvalidData { "malformed" } else { "disconnect" }, c);
+            Self::disconnect(set, m, kind_of(&error), c);
         }
     }
 
@@ -308,7 +301,7 @@ impl Membership {
                     return Err(malformed("a response to another request"));
                 }
                 c.shared.answered_ns.store(c.now, Ordering::Relaxed);
-                Self::on_answer(set, m, api, frame.slice(4..), c)?;
+                Self::on_answer(set, m, api, frame, c)?;
             }
             if !more {
                 return Ok(());
@@ -316,18 +309,13 @@ impl Membership {
         }
     }
 
-    fn on_answer(set: &mut ReaderSet, m: usize, api: ApiKey, mut body: Bytes, c: &mut Context<'_>) -> io::Result<()> {
+    fn on_answer(set: &mut ReaderSet, m: usize, api: ApiKey, frame: Bytes, c: &mut Context<'_>) -> io::Result<()> {
         let Some(group) = &mut set.members[m].group else { return Ok(()) };
         let v = group.version(api, c.topology).unwrap_or(0);
-        if api == ApiKey::ConsumerGroupHeartbeat || api == ApiKey::OffsetCommit && v == group_heartbeat::COMMIT_VERSION {
-            let mut header = Decoder::new(&body);
-            coreline_wire::tagged_field::skip(&mut header).map_err(malformed)?;
-            body = body.slice(header.position()..);
-        }
         match api {
-            ApiKey::ConsumerGroupHeartbeat => group_heartbeat::on_answer(set, m, body, v, c)?,
+            ApiKey::ConsumerGroupHeartbeat => group_heartbeat::on_answer(set, m, decode(frame, v)?, c)?,
             ApiKey::JoinGroup => {
-                let answer = JoinGroupResponse::decode(&mut body, v).map_err(malformed)?;
+                let answer: JoinGroupResponse = decode(frame, v)?;
                 match ErrorCode::from_code(answer.error_code) {
                     ErrorCode::None => {
                         group.member_id = answer.member_id.clone();
@@ -355,7 +343,7 @@ impl Membership {
                 }
             }
             ApiKey::SyncGroup => {
-                let answer = SyncGroupResponse::decode(&mut body, v).map_err(malformed)?;
+                let answer: SyncGroupResponse = decode(frame, v)?;
                 match ErrorCode::from_code(answer.error_code) {
                     ErrorCode::None => {
                         let assigned = read_assignment(&answer.assignment, c.topology)?;
@@ -367,7 +355,7 @@ impl Membership {
                 }
             }
             ApiKey::OffsetFetch => {
-                let answer = OffsetFetchResponse::decode(&mut body, v).map_err(malformed)?;
+                let answer: OffsetFetchResponse = decode(frame, v)?;
                 match ErrorCode::from_code(answer.error_code) {
                     ErrorCode::None => {
                         let first_number = group.topics.start * c.topology.partitions as usize;
@@ -396,13 +384,13 @@ impl Membership {
                 }
             }
             ApiKey::Heartbeat => {
-                let code = HeartbeatResponse::decode(&mut body, v).map_err(malformed)?.error_code;
+                let code = decode::<HeartbeatResponse>(frame, v)?.error_code;
                 if code != 0 && group.state == State::Stable {
                     Self::on_error(set, m, ErrorCode::from_code(code), c);
                 }
             }
             ApiKey::OffsetCommit => {
-                let answer = OffsetCommitResponse::decode(&mut body, v).map_err(malformed)?;
+                let answer: OffsetCommitResponse = decode(frame, v)?;
                 let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| ErrorCode::from_code(p.error_code));
                 // A commit may fail during a rebalance; the records are then read again and counted as duplicates.
                 let benign = [

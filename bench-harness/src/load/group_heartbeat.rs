@@ -6,13 +6,12 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
+use coreline_client::text;
 use coreline_wire::{ApiKey, ErrorCode, TopicId};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, TopicName};
-use kafka_protocol::protocol::Decodable;
 
-use super::group::{Membership, State, malformed, text};
+use super::group::{Membership, State};
 use super::reader::{Member, ReaderSet};
 use super::shared::Context;
 use crate::client::topology::{PartitionNumber, TopicRef};
@@ -103,8 +102,7 @@ pub(super) fn leave(group: &mut Membership, c: &Context<'_>) -> io::Result<()> {
     group.send(ApiKey::ConsumerGroupHeartbeat, &heartbeat(group, LEAVE), c)
 }
 
-pub(super) fn on_answer(set: &mut ReaderSet, m: usize, mut body: Bytes, version: i16, c: &mut Context<'_>) -> io::Result<()> {
-    let answer = ConsumerGroupHeartbeatResponse::decode(&mut body, version).map_err(malformed)?;
+pub(super) fn on_answer(set: &mut ReaderSet, m: usize, answer: ConsumerGroupHeartbeatResponse, c: &mut Context<'_>) -> io::Result<()> {
     let member = &mut set.members[m];
     // A member that has left or is about to join again has no use for the answer.
     let Some(group) = member.group.as_mut().filter(|group| matches!(group.state, State::Settling | State::Stable)) else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! `Keys`: the keys of a keyed load, and how often each is used.
 
-use super::shared::murmur2;
 use crate::scenario::{KeyDistribution, Producers};
+use coreline_client::partitioner::murmur2;
 
 /// The keys, numbered from 0.
 #[derive(Debug, Default)]

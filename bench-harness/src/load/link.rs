@@ -1,7 +1,6 @@
 //! `Link`: a connection to one broker that reconnects at fixed intervals.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use super::shared::Context;
@@ -16,7 +15,7 @@ const ENDLESS_RETRY_NS: u64 = 250_000_000;
 const CONNECT_NS: u64 = 5_000_000_000;
 
 /// A connection that reconnects.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Link {
     /// Its poll token.
     pub token: u64,
@@ -32,11 +31,6 @@ impl Link {
     }
 
     /// Opens the connection if there is none and the next attempt is due. Counts errors.
-    pub fn open(&mut self, address: SocketAddr, c: &mut Context<'_>) {
-        self.open_to(&Node { id: -1, address }, c);
-    }
-
-    /// The same for a node of the topology, whose certificate has to have its advertised host.
     pub fn open_to(&mut self, node: &Node, c: &mut Context<'_>) {
         if let Some(connection) = &self.connection {
             if !connection.is_connected() && c.now >= self.at_ns + CONNECT_NS {

@@ -31,7 +31,7 @@ pub struct Attempt {
 }
 
 /// The result. An error is how long after a deadline the thread noticed it.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Pacing {
     /// Deadlines per second.
     pub rate: u32,
@@ -199,17 +199,12 @@ fn pace(attempt: &Attempt, begun: &Sender<u64>, out: &Sender<(u64, Errors)>) -> 
         deadlines,
         spin_us: attempt.spin_us,
         margin_us: poll.margin_ns() as f64 / 1e3,
-        p50_us: None,
-        p99_us: None,
-        p999_us: None,
-        own_p99_us: None,
-        max_us: None,
-        quiet: None,
         sleeps,
         turns,
         waited_for_cpu_s: waited,
         held_up_s: (poll.held_up_ns() - held_up_before) as f64 / 1e9,
         steal_s: HostCounts::read().since(&host, f64::from(attempt.seconds)).steal_s,
+        ..Pacing::default()
     })
 }
 

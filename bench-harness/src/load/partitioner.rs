@@ -8,7 +8,7 @@ use crate::client::topology::PartitionNumber;
 use crate::scenario::{Partitioner, Producers};
 
 /// The streams of a producer by partition: of all topics, or of its own.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Streams {
     /// The partition of the first.
     pub(super) first: PartitionNumber,

@@ -11,8 +11,6 @@
 
 /// Bytes of the header.
 pub(crate) const STAMP_BYTES: usize = 32;
-/// Start of the header's variable part.
-pub const SEQUENCE_AT: usize = 8;
 
 /// A delivery header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

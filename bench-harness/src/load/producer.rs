@@ -5,7 +5,6 @@
 //! that an idempotent producer keeps the order of each partition.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::atomic::Ordering;
 
 use coreline_wire::ErrorCode;
@@ -16,6 +15,7 @@ use super::producer_answer;
 use super::shared::Context;
 use super::template::{Extent, Intended};
 use super::transaction::{Share, Transaction};
+use crate::client::request::kind_of;
 use crate::client::topology::PartitionNumber;
 use crate::load::delivery::Sent;
 use crate::load::schedule::{NEVER, Pacer};
@@ -30,7 +30,7 @@ const REQUEST_BYTES_GOOD: usize = 66 << 10;
 const POOL_MAX: usize = 64;
 
 /// One producer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Producer {
     pub(super) index: u32,
     /// When to wake it next, for the thread's timers.
@@ -83,7 +83,7 @@ pub(super) struct Batch {
 }
 
 /// A connection to one broker and what goes through it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) link: Link,
     /// Batches being built, in the order of sending.
@@ -112,27 +112,16 @@ impl Producer {
     pub fn new(index: u32, load: &crate::scenario::Load, p: &Producers, partitions: u32, records_max: u64, id: (i64, i16)) -> Producer {
         Producer {
             index,
-            wake_ns: 0,
             noticed: Pacer::new(load, index, p.count),
             taken: Pacer::new(load, index, p.count),
             records_left: records_max,
             streams: Streams { first: 0, first_number: index * partitions, all: (0..partitions).map(|_| Stream::default()).collect() },
-            lanes: Vec::new(),
-            buffered: 0,
             // Producers begin on different partitions, spread over all of them; otherwise they would all use the same one at a time.
             turn: (u64::from(index) * u64::from(partitions.max(1)) / u64::from(p.count.max(1))) as u32,
-            stuck: Stuck::default(),
-            round: 0,
             random: 0x2545_f491_4f6c_dd1d ^ (u64::from(index) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
             keys_drawn: u64::from(index) * u64::from(p.keys) / u64::from(p.count.max(1)),
-            pool: Vec::new(),
-            lists: Vec::new(),
             id,
-            id_generation: 0,
-            needs_id: false,
-            transaction: None,
-            closing: false,
-            topology_version: 0,
+            ..Producer::default()
         }
     }
 
@@ -144,16 +133,7 @@ impl Producer {
 
     /// Gives it a connection per broker.
     pub(crate) fn add_lane(&mut self, token: u64) {
-        self.lanes.push(Lane {
-            link: Link::new(token),
-            order: VecDeque::new(),
-            ready: VecDeque::new(),
-            retry: VecDeque::new(),
-            in_flight: VecDeque::new(),
-            free_since_ns: 0,
-            retry_at_ns: 0,
-            blocked: true,
-        });
+        self.lanes.push(Lane { link: Link::new(token), blocked: true, ..Lane::default() });
     }
 
     /// Whether every record is sent and acknowledged and none is due.
@@ -482,7 +462,7 @@ impl Producer {
             return self.on_coordinator_readable(c);
         }
         if let Err(error) = producer_answer::read(self, lane, c) {
-            self.disconnect(lane, if error.kind() == io::ErrorKind::InvalidData { "malformed" } else { "disconnect" }, c);
+            self.disconnect(lane, kind_of(&error), c);
         }
     }
 

@@ -1,18 +1,17 @@
 //! How a producer handles responses: acknowledged, retry or given up; and new producer ids.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use coreline_text::visible::harmless;
 use coreline_wire::{ApiKey, ErrorCode};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::producer::{Batch, InFlight, Producer, is_leadership};
 use super::shared::{Context, Shared};
 use crate::client::produce;
-use crate::client::request::encode;
+use crate::client::request::{decode, encode, malformed};
 use crate::clock::now_ns;
 
 /// Attempts after which an out-of-order error is final, because an earlier batch was lost.
@@ -34,16 +33,15 @@ pub(super) fn read(producer: &mut Producer, lane: usize, c: &mut Context<'_>) ->
             let l = &mut producer.lanes[lane];
             let Some(connection) = l.link.ready() else { return Ok(()) };
             let Some(range) = connection.next_frame()? else { break };
-            let bad = |what: &str| io::Error::new(ErrorKind::InvalidData, what.to_string());
             let frame = connection.frame(range);
-            let (correlation, body) = frame.split_first_chunk::<4>().ok_or_else(|| bad("a response without correlation id"))?;
+            let (correlation, body) = frame.split_first_chunk::<4>().ok_or_else(|| malformed("a response without correlation id"))?;
             let correlation = i32::from_be_bytes(*correlation);
             let expected = l.in_flight.front().map(|r| (r.correlation, r.batches.is_empty()));
-            let Some((_, is_id)) = expected.filter(|(id, _)| *id == correlation) else { return Err(bad("an unexpected response")) };
+            let Some((_, is_id)) = expected.filter(|(id, _)| *id == correlation) else { return Err(malformed("an unexpected response")) };
             if is_id {
-                let body = Bytes::copy_from_slice(body);
+                let frame = Bytes::copy_from_slice(frame);
                 producer.lanes[lane].in_flight.pop_front();
-                on_id(producer, body, c)?;
+                on_id(producer, frame, c)?;
                 continue;
             }
             let version = c.produce_version();
@@ -57,7 +55,7 @@ pub(super) fn read(producer: &mut Producer, lane: usize, c: &mut Context<'_>) ->
                 }
                 answers.push((topology.number(a.topic, a.partition, hint), a.error));
             });
-            c.cells.counts.throttle(throttle_ms.map_err(|e| bad(&e.to_string()))?);
+            c.cells.counts.throttle(throttle_ms.map_err(malformed)?);
             if let Some(request) = producer.lanes[lane].in_flight.pop_front() {
                 on_answer(producer, lane, request, c);
             }
@@ -174,20 +172,14 @@ pub(super) fn ask_for_id(producer: &mut Producer, lane: usize, c: &mut Context<'
     let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
     let sent = encode(version, correlation, &request).and_then(|frame| connection.send(&frame));
     match sent {
-        Ok(()) => {
-            let sent_ns = c.now;
-            producer.lanes[lane].in_flight.push_back(InFlight { correlation, sent_ns, batches: Vec::new() });
-        }
+        Ok(()) => producer.lanes[lane].in_flight.push_back(InFlight { correlation, sent_ns: c.now, batches: Vec::new() }),
         Err(_) => producer.disconnect(lane, "disconnect", c),
     }
 }
 
-fn on_id(producer: &mut Producer, mut body: Bytes, c: &mut Context<'_>) -> io::Result<()> {
+fn on_id(producer: &mut Producer, frame: Bytes, c: &mut Context<'_>) -> io::Result<()> {
     let version = c.topology.versions.of(ApiKey::InitProducerId).unwrap_or(0);
-    if InitProducerIdResponse::header_version(version) >= 1 && !body.is_empty() {
-        body = body.slice(1..); // no tagged fields
-    }
-    let answer = InitProducerIdResponse::decode(&mut body, version).map_err(|e| io::Error::new(ErrorKind::InvalidData, e.to_string()))?;
+    let answer: InitProducerIdResponse = decode(frame, version)?;
     match ErrorCode::from_code(answer.error_code) {
         ErrorCode::None => {
             producer.id = (*answer.producer_id, answer.producer_epoch);

@@ -26,7 +26,7 @@ impl Producer {
         let transaction = self.transaction.as_ref();
         let run_id = if transaction.is_some_and(|open| open.is_doomed()) { c.plan.aborted_id() } else { c.plan.run_id };
         let id = transaction.map(|open| open.id.as_str());
-        produce::head_of(id, request, version, correlation, p.acks.code(), p.request_timeout_ms as i32, topics);
+        produce::head(id, request, version, correlation, p.acks.code(), p.request_timeout_ms as i32, topics);
         let timestamp_ms = unix_ms();
         for run in batches.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
             let topic = topic_of(&run[0]);

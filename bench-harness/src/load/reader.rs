@@ -1,13 +1,13 @@
 //! `ReaderSet`: consumers that together read everything once, with their connections (one request each), sessions and positions.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use coreline_client::topic_name;
 use coreline_wire::{ApiKey, ErrorCode};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
-use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
+use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::audit;
 use super::group::Membership;
@@ -18,7 +18,7 @@ use super::records::Taker;
 use super::share::ShareGroup;
 use super::shared::Context;
 use crate::client::fetch::{self, Ask, SESSIONS_FROM};
-use crate::client::request::encode;
+use crate::client::request::{decode, encode, kind_of, malformed};
 use crate::client::topology::{PartitionNumber, TopicRef};
 use crate::clock::now_ns;
 use crate::load::delivery::{Checker, Sent};
@@ -77,7 +77,7 @@ pub struct Member {
 }
 
 /// A connection to one broker.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FetchLane {
     pub(super) link: Link,
     session: (i32, i32),
@@ -105,17 +105,7 @@ enum Asked {
 
 impl FetchLane {
     pub(super) fn new(token: u64) -> FetchLane {
-        FetchLane {
-            link: Link::new(token),
-            session: (0, 0),
-            parts: Vec::new(),
-            changed: Vec::new(),
-            forgotten: Vec::new(),
-            in_flight: None,
-            lost_place: Vec::new(),
-            is_before_start: false,
-            backoff_ns: 0,
-        }
+        FetchLane { link: Link::new(token), ..FetchLane::default() }
     }
 
     fn ask_for(&mut self, parts: Vec<PartitionNumber>) {
@@ -362,8 +352,7 @@ impl ReaderSet {
             let (topic, partition) = c.topology.split(*number);
             let partition =
                 ListOffsetsPartition::default().with_partition_index(partition).with_current_leader_epoch(-1).with_timestamp(which);
-            let name = TopicName(StrBytes::from_string(c.topology.topics[topic].clone()));
-            ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition])
+            ListOffsetsTopic::default().with_name(topic_name(&c.topology.topics[topic])).with_partitions(vec![partition])
         };
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(l.lost_place.iter().map(topic).collect());
         l.in_flight = Some((correlation, c.now, Asked::Offsets));
@@ -372,13 +361,9 @@ impl ReaderSet {
         }
     }
 
-    fn on_offsets(&mut self, m: usize, lane: usize, body: &[u8], c: &mut Context<'_>) -> io::Result<()> {
+    fn on_offsets(&mut self, m: usize, lane: usize, frame: &[u8], c: &mut Context<'_>) -> io::Result<()> {
         let version = c.topology.versions.of(ApiKey::ListOffsets).unwrap_or(1);
-        let mut body = Bytes::copy_from_slice(body);
-        if ListOffsetsResponse::header_version(version) >= 1 && !body.is_empty() {
-            body = body.slice(1..); // no tagged fields
-        }
-        let answer = ListOffsetsResponse::decode(&mut body, version).map_err(|e| io::Error::new(ErrorKind::InvalidData, e.to_string()))?;
+        let answer: ListOffsetsResponse = decode(Bytes::copy_from_slice(frame), version)?;
         let l = &mut self.members[m].lanes[lane];
         let is_of_end = c.plan.is_endless && !std::mem::take(&mut l.is_before_start);
         for topic in &answer.topics {
@@ -437,7 +422,7 @@ impl ReaderSet {
             return Membership::on_readable(self, m, c);
         }
         if let Err(error) = self.read(m, lane, c) {
-            self.disconnect(m, lane, if error.kind() == ErrorKind::InvalidData { "malformed" } else { "disconnect" }, c);
+            self.disconnect(m, lane, kind_of(&error), c);
         }
     }
 
@@ -464,14 +449,13 @@ impl ReaderSet {
     }
 
     fn on_frame(&mut self, m: usize, lane: usize, frame: &[u8], c: &mut Context<'_>) -> io::Result<()> {
-        let bad = |what: String| io::Error::new(ErrorKind::InvalidData, what);
-        let (id, body) = frame.split_first_chunk::<4>().ok_or_else(|| bad("a response without correlation id".to_string()))?;
+        let (id, body) = frame.split_first_chunk::<4>().ok_or_else(|| malformed("a response without correlation id"))?;
         let l = &mut self.members[m].lanes[lane];
         let asked = l.in_flight.take().filter(|(correlation, _, _)| correlation.to_be_bytes() == *id);
-        let Some((_, _, asked)) = asked else { return Err(bad("an unexpected response".to_string())) };
+        let Some((_, _, asked)) = asked else { return Err(malformed("an unexpected response")) };
         c.shared.answered_ns.store(c.now, Ordering::Relaxed);
         if asked == Asked::Offsets {
-            return self.on_offsets(m, lane, body, c);
+            return self.on_offsets(m, lane, frame, c);
         }
         c.cells.counts.fetch_responses += 1;
         let version = c.topology.versions.of(ApiKey::Fetch).unwrap_or(4);
@@ -513,7 +497,7 @@ impl ReaderSet {
                 }
             }
         });
-        let head = head.map_err(|e| bad(e.to_string()))?;
+        let head = head.map_err(malformed)?;
         c.cells.counts.throttle(head.throttle_ms);
         self.bytes += c.cells.counts.received_bytes.saturating_sub(before);
         if let Some(group) = &mut self.members[m].group {

@@ -1,20 +1,21 @@
 //! `ShareGroup`: the members of a set that reads as a share group (KIP-932). Each fetch accepts the records of the one before.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use coreline_client::text;
 use coreline_wire::message::share::{ACCEPT, Acknowledgement, FetchLimits, ShareRequest, ShareResponse};
 use coreline_wire::{ApiKey, ErrorCode, TopicId, TopicPartition, header};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::Decodable;
 
 use super::link::Link;
 use super::producer::is_leadership;
 use super::records::Taker;
 use super::shared::Context;
-use crate::client::request::encode;
+use crate::client::request::{encode, kind_of, malformed};
 use crate::client::topology::{PartitionNumber, TopicRef};
 use crate::clock::now_ns;
 use crate::load::delivery::Checker;
@@ -50,7 +51,7 @@ struct Member {
     assigned: Vec<PartitionNumber>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Lane {
     link: Link,
     /// The session epoch, or the member epoch.
@@ -64,8 +65,7 @@ struct Lane {
 impl ShareGroup {
     /// `tokens` has those of each member: one for each node, and one more.
     pub(super) fn new(name: String, config: &Consumers, tokens: Vec<Vec<u64>>) -> ShareGroup {
-        let lane =
-            |token| Lane { link: Link::new(token), epoch: 0, in_session: Vec::new(), to_accept: BTreeMap::new(), sent_ns: None, due_ns: 0 };
+        let lane = |token| Lane { link: Link::new(token), ..Lane::default() };
         let member = |(number, tokens): (u128, Vec<u64>)| Member {
             id: TopicId(number.to_le_bytes()).to_string(),
             lanes: tokens.into_iter().map(lane).collect(),
@@ -126,7 +126,7 @@ impl ShareGroup {
             Some(body) => self.on_records((m, at), &body, checker, positions, c),
         });
         if let Err(error) = handled {
-            self.members[m].disconnect(at, if error.kind() == ErrorKind::InvalidData { "malformed" } else { "disconnect" }, c);
+            self.members[m].disconnect(at, kind_of(&error), c);
         }
     }
 
@@ -185,7 +185,7 @@ impl Member {
     }
 
     fn beat(&mut self, at: usize, group: &str, c: &mut Context<'_>) -> io::Result<()> {
-        let (lane, text) = (&mut self.lanes[at], |text: &str| StrBytes::from_string(text.to_owned()));
+        let lane = &mut self.lanes[at];
         self.coordinator += usize::from(!lane.link.is_open() && lane.link.wake_ns() <= c.now);
         lane.link.open_to(&c.topology.nodes[self.coordinator % at], c);
         let can_write = lane.link.can_write();
@@ -253,8 +253,7 @@ impl Member {
         c.request.resize(4, 0);
         header::encode_request(c.request, ApiKey::ShareFetch, version, connection.next_correlation(), Some("coreline-bench"));
         request.write(ApiKey::ShareFetch, version, c.request);
-        let size = (c.request.len() - 4) as u32;
-        c.request[..4].copy_from_slice(&size.to_be_bytes());
+        crate::client::produce::finish(c.request, 0);
         connection.send(c.request)
     }
 
@@ -288,8 +287,4 @@ impl Lane {
 
 fn fetch_version(c: &Context<'_>) -> i16 {
     c.topology.versions.of(ApiKey::ShareFetch).unwrap_or(1)
-}
-
-fn malformed(why: impl ToString) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, why.to_string())
 }

@@ -17,7 +17,7 @@ use crate::scenario::{Partitioner, Scenario};
 pub const FAR: u64 = u64::MAX / 2;
 
 /// State shared by the main thread and the load threads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Shared {
     /// Start of the schedule, ns of the monotonic clock; [`FAR`] while it is not known.
     start_ns: AtomicU64,
@@ -75,22 +75,9 @@ impl Shared {
             start_ns: AtomicU64::new(FAR),
             end_ns: AtomicU64::new(u64::MAX),
             measured_ns: AtomicU64::new(u64::MAX),
-            stop: AtomicBool::new(false),
             answered_ns: AtomicU64::new(now),
-            stale: AtomicBool::new(false),
-            producers_busy: AtomicUsize::new(0),
-            readers_busy: AtomicUsize::new(0),
-            unready: AtomicUsize::new(0),
-            end_offsets: OnceLock::new(),
-            first_ack_ns: AtomicU64::new(0),
-            down_ns: AtomicU64::new(0),
-            threads: Mutex::default(),
-            builds_backlog: AtomicBool::new(false),
-            sent_unasked: AtomicU64::new(0),
-            transactions: TransactionCounts::default(),
-            refusal: OnceLock::new(),
             topology: Mutex::new(Arc::new(topology)),
-            topology_version: AtomicU64::new(0),
+            ..Shared::default()
         }
     }
 
@@ -209,27 +196,6 @@ impl Plan {
     }
 }
 
-/// Murmur2 as Kafka's clients use it to place keys.
-pub(super) fn murmur2(data: &[u8]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    let mut h = 0x9747_b28c ^ data.len() as u32;
-    let mut chunks = data.chunks_exact(4);
-    for c in &mut chunks {
-        let mut k = u32::from_le_bytes([c[0], c[1], c[2], c[3]]).wrapping_mul(M);
-        k = (k ^ (k >> 24)).wrapping_mul(M);
-        h = h.wrapping_mul(M) ^ k;
-    }
-    let rest = chunks.remainder();
-    for (i, b) in rest.iter().enumerate() {
-        h ^= u32::from(*b) << (8 * i);
-    }
-    if !rest.is_empty() {
-        h = h.wrapping_mul(M);
-    }
-    h = (h ^ (h >> 13)).wrapping_mul(M);
-    h ^ (h >> 15)
-}
-
 /// The context of an event.
 #[derive(Debug)]
 pub struct Context<'a> {
@@ -260,18 +226,5 @@ impl Context<'_> {
     pub(super) fn produce_version(&self) -> i16 {
         let version = self.topology.versions.of(ApiKey::Produce).unwrap_or(3);
         if self.plan.scenario.producers.transactions.is_some() { version.min(11) } else { version }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_go_where_kafkas_clients_put_them() {
-        // Published test values of Kafka's own murmur2.
-        for (key, hash) in [("21", -973_932_308i32), ("foobar", -790_332_482), ("a-little-bit-long-string", -985_981_536)] {
-            assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
-        }
     }
 }

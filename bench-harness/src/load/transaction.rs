@@ -11,18 +11,19 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use coreline_client::{text, topic_name};
 use coreline_wire::{ApiKey, ErrorCode};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse, InitProducerIdRequest, InitProducerIdResponse,
-    ResponseHeader, TopicName, TransactionalId,
+    TransactionalId,
 };
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
 use super::link::Link;
 use super::producer::Producer;
 use super::shared::Context;
-use crate::client::request::encode;
+use crate::client::request::{decode, encode, kind_of, malformed};
 use crate::client::topology::{PartitionNumber, Topology};
 use crate::clock::now_ns;
 use crate::load::schedule::NEVER;
@@ -44,7 +45,7 @@ pub(super) enum Share {
 }
 
 /// The open transaction and the connection to its coordinator.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Transaction {
     pub(super) id: String,
     config: Transactions,
@@ -82,10 +83,6 @@ struct Asked {
     sent_ns: u64,
     /// The partitions that the transaction had then.
     parts: usize,
-}
-
-fn malformed(why: impl ToString) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, why.to_string())
 }
 
 impl Transaction {
@@ -141,7 +138,7 @@ impl Transaction {
         let topic_of = |part: &Part| topology.split(part.partition).0;
         let topic = |parts: &[Part]| {
             AddPartitionsToTxnTopic::default()
-                .with_name(TopicName(StrBytes::from_string(topology.topics[topic_of(&parts[0])].clone())))
+                .with_name(topic_name(&topology.topics[topic_of(&parts[0])]))
                 .with_partitions(parts.iter().map(|part| topology.split(part.partition).1).collect())
         };
         wanted.chunk_by(|a, b| topic_of(a) == topic_of(b)).map(topic).collect()
@@ -182,29 +179,11 @@ struct Answer {
     id: Option<(i64, i16)>,
 }
 
-fn decode<R: Decodable + HeaderVersion>(mut frame: Bytes, version: i16) -> io::Result<R> {
-    ResponseHeader::decode(&mut frame, R::header_version(version)).map_err(malformed)?;
-    R::decode(&mut frame, version).map_err(malformed)
-}
-
 impl Producer {
     /// Makes it transactional; `token` is that of the connection to the coordinator.
     pub(super) fn use_transactions(&mut self, id: String, config: Transactions, token: u64, coordinator: SocketAddr, topology: &Topology) {
-        self.transaction = Some(Transaction {
-            id,
-            config,
-            link: Link::new(token),
-            node: topology.nodes.iter().position(|node| node.address == coordinator).unwrap_or(0),
-            asked: None,
-            retry_ns: 0,
-            ended: 0,
-            records: 0,
-            deadline_ns: NEVER,
-            is_closed: false,
-            parts: Vec::new(),
-            added: 0,
-            ending_ns: None,
-        });
+        let node = topology.nodes.iter().position(|node| node.address == coordinator).unwrap_or(0);
+        self.transaction = Some(Transaction { id, config, link: Link::new(token), node, deadline_ns: NEVER, ..Transaction::default() });
     }
 
     /// Records that it may take now.
@@ -248,7 +227,7 @@ impl Producer {
         if transaction.asked.is_some() || c.now < transaction.retry_ns || !transaction.link.can_write() {
             return;
         }
-        let id = |transaction: &Transaction| TransactionalId(StrBytes::from_string(transaction.id.clone()));
+        let id = |transaction: &Transaction| TransactionalId(text(&transaction.id));
         let sent = if self.needs_id {
             if !is_silent {
                 return;
@@ -292,9 +271,7 @@ impl Producer {
         let answer = match transaction.receive(c) {
             Ok(Some(answer)) => answer,
             Ok(None) => return,
-            Err(error) => {
-                return transaction.disconnect(if error.kind() == ErrorKind::InvalidData { "malformed" } else { "disconnect" }, c);
-            }
+            Err(error) => return transaction.disconnect(kind_of(&error), c),
         };
         match answer.code {
             ErrorCode::None => self.on_success(&answer, c),

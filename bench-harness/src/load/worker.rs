@@ -47,7 +47,7 @@ enum Actor {
 }
 
 /// The work of a load thread.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Job {
     /// Producers: index and producer id.
     pub producers: Vec<(u32, (i64, i16))>,

@@ -23,7 +23,7 @@ const FIRST_WORK_WAIT: Duration = Duration::from_secs(30);
 /// Fails only if the target cannot be reached or the run is interrupted. Any other trouble is the row's `cannot_tell`.
 pub(super) fn measure(subject: &mut Subject, kind: Kind, plan: &Plan, flag: &Flag) -> Result<Row, BenchError> {
     let mut site = Site::connect(subject.server.target(), flag)?;
-    let mut row = Row::new(kind);
+    let mut row = Row { neighbour: kind, ..Row::default() };
     if let Err(why) = conduct(&mut site, subject.listener.as_ref(), plan, &mut row) {
         row.cannot_tell = Some(if interrupt::is_raised(flag) { "interrupted".to_owned() } else { why });
     }
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_row_needs_a_working_neighbour_all_answers_and_a_p99() {
-        let sound = || Row { count: 1, p99_ns: Some(1), ..Row::new(Kind::Zstd) };
+        let sound = || Row { count: 1, p99_ns: Some(1), neighbour: Kind::Zstd, ..Row::default() };
         assert_eq!(judge(&sound(), 0, None), Ok(()));
         assert_eq!(judge(&Row { neighbour: Kind::Alone, count: 0, ..sound() }, 0, None), Ok(()));
         for (verdict, why) in [

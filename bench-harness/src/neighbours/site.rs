@@ -79,7 +79,7 @@ impl Site {
 
     /// Creates topics, and waits until the leader of each partition has its log.
     pub(super) fn create_topics(&mut self, names: &[String], partitions: u32, config: &BTreeMap<String, String>) -> io::Result<Topology> {
-        self.create(Created::Topics(names.to_vec()), |admin| admin.create_topics(names, partitions, REPLICATION, config))?;
+        self.create(Created::Topics(names.to_vec()), |admin| admin.create_topics(names, partitions, REPLICATION, config, &[]))?;
         retry(READY_WAIT, &self.flag, || {
             let topology = self.admin.topology(names, partitions, &Topology::default())?;
             let topology = topology.ok_or_else(|| io::Error::other("not all partitions have leaders"))?;

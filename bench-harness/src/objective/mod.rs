@@ -21,11 +21,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::number::decimals;
+
 pub use parse::ParseError;
 
 /// Which latency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum Latency {
     /// Intended send time to acknowledgement.
     Produce,
@@ -36,8 +38,7 @@ pub enum Latency {
 }
 
 /// A figure of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Figure {
     /// A quantile (0 to 1, exclusive) of a latency, nanoseconds.
     Quantile(Latency, f64),
@@ -64,8 +65,7 @@ pub enum Figure {
 }
 
 /// A count that may also be limited in percent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
     /// Of the requests.
     Errors,
@@ -90,27 +90,27 @@ impl Count {
 }
 
 /// A comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString)]
 pub enum Comparison {
     /// `<=`
-    #[serde(rename = "<=")]
+    #[strum(serialize = "<=")]
     AtMost,
     /// `<`
-    #[serde(rename = "<")]
+    #[strum(serialize = "<")]
     Below,
     /// `>=`
-    #[serde(rename = ">=")]
+    #[strum(serialize = ">=")]
     AtLeast,
     /// `>`
-    #[serde(rename = ">")]
+    #[strum(serialize = ">")]
     Above,
     /// `==`
-    #[serde(rename = "==")]
+    #[strum(serialize = "==")]
     Equals,
 }
 
 /// One term.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Term {
     /// The figure.
     pub figure: Figure,
@@ -121,7 +121,7 @@ pub struct Term {
 }
 
 /// Terms that must all hold.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Objective {
     /// Its text.
     pub text: String,
@@ -206,21 +206,11 @@ impl Figure {
         match self {
             Figure::Quantile(..) | Figure::Mean(_) | Figure::Max(_) => show_time(value),
             Figure::Errors | Figure::Loss | Figure::Duplicates | Figure::Reordered => format!("{value:.0}"),
-            Figure::RecordsPerSecond => format!("{}/s", trimmed(value)),
-            Figure::BytesPerSecond => format!("{} MB/s", trimmed(value / 1e6)),
+            Figure::RecordsPerSecond => format!("{}/s", decimals(value, 3)),
+            Figure::BytesPerSecond => format!("{} MB/s", decimals(value / 1e6, 3)),
             Figure::Delivered => format!("{} %", share_percent(value)),
             Figure::Share(_) => format!("{} %", percent((value * 1e7).round() / 1e7)),
         }
-    }
-}
-
-impl fmt::Display for Latency {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Latency::Produce => "produce",
-            Latency::Service => "service",
-            Latency::E2e => "e2e",
-        })
     }
 }
 
@@ -241,18 +231,6 @@ impl fmt::Display for Figure {
     }
 }
 
-impl fmt::Display for Comparison {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Comparison::AtMost => "<=",
-            Comparison::Below => "<",
-            Comparison::AtLeast => ">=",
-            Comparison::Above => ">",
-            Comparison::Equals => "==",
-        })
-    }
-}
-
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.figure, self.comparison, self.figure.show(self.value))
@@ -262,29 +240,22 @@ impl fmt::Display for Term {
 /// Nanoseconds in a readable unit.
 pub fn show_time(ns: f64) -> String {
     match ns {
-        _ if ns >= 1e9 => format!("{} s", trimmed(ns / 1e9)),
-        _ if ns >= 1e6 => format!("{} ms", trimmed(ns / 1e6)),
-        _ if ns >= 1e3 => format!("{} us", trimmed(ns / 1e3)),
-        _ => format!("{} ns", trimmed(ns)),
+        _ if ns >= 1e9 => format!("{} s", decimals(ns / 1e9, 3)),
+        _ if ns >= 1e6 => format!("{} ms", decimals(ns / 1e6, 3)),
+        _ if ns >= 1e3 => format!("{} us", decimals(ns / 1e3, 3)),
+        _ => format!("{} ns", decimals(ns, 3)),
     }
 }
 
 /// A quantile (0 to 1) as a percentile without rounding errors: 0.29 is 29, not 28.999999999999996.
 pub fn percent(quantile: f64) -> String {
-    let text = format!("{:.9}", (quantile * 1e11).round() / 1e9);
-    text.trim_end_matches('0').trim_end_matches('.').to_string()
+    decimals((quantile * 1e11).round() / 1e9, 9)
 }
 
 /// A share (0 to 1) in percent with at most three decimals, rounded down, so that a value just below a limit does not look like the limit.
 pub(crate) fn share_percent(share: f64) -> String {
     // A decimal share may be stored as a slightly lower number.
-    trimmed((share * 1e5 + 1e-6).floor() / 1e3)
-}
-
-/// A number with at most three decimals, without trailing zeros.
-fn trimmed(value: f64) -> String {
-    let text = format!("{value:.3}");
-    text.trim_end_matches('0').trim_end_matches('.').to_string()
+    decimals((share * 1e5 + 1e-6).floor() / 1e3, 3)
 }
 
 #[cfg(test)]

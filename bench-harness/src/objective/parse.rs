@@ -85,14 +85,9 @@ impl<'a> Reader<'a> {
         let figure = self.figure()?;
         let at = self.skip_blanks();
         let comparison = match self.take(|c| "<>=!".contains(c)) {
-            "<=" => Comparison::AtMost,
-            "<" => Comparison::Below,
-            ">=" => Comparison::AtLeast,
-            ">" => Comparison::Above,
-            "==" => Comparison::Equals,
             "=" => return Err((at, "`=` is not a comparison; write `==`".into())),
             "" => return Err((at, format!("expected <=, <, >=, > or == after {figure}"))),
-            other => return Err((at, format!("`{other}` is not a comparison; use <=, <, >=, > or =="))),
+            sign => sign.parse().map_err(|_| (at, format!("`{sign}` is not a comparison; use <=, <, >=, > or ==")))?,
         };
         let (figure, value) = self.value(figure)?;
         Ok(Term { figure, comparison, value })
@@ -138,12 +133,8 @@ impl<'a> Reader<'a> {
             return Err((open_at, format!("expected `(` after {of}: {of}(produce), {of}(service) or {of}(e2e)")));
         }
         let at = self.skip_blanks();
-        let latency = match self.word() {
-            "produce" => Latency::Produce,
-            "service" => Latency::Service,
-            "e2e" => Latency::E2e,
-            other => return Err((at, format!("unknown latency `{other}`; use produce, service or e2e"))),
-        };
+        let name = self.word();
+        let latency = name.parse().map_err(|_| (at, format!("unknown latency `{name}`; use produce, service or e2e")))?;
         let close_at = self.skip_blanks();
         if self.take(|c| c == ')') != ")" {
             return Err((close_at, "expected `)`".into()));

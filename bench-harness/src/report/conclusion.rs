@@ -29,7 +29,7 @@ pub(super) fn text(conclusion: &Conclusion) -> String {
         let _ = writeln!(out, "{:<12}{line}", if label == before { "" } else { label });
         before = label;
     }
-    let _ = writeln!(out, "{}: {}", conclusion.holds.words(), conclusion.objective);
+    let _ = writeln!(out, "{}: {}", conclusion.holds, conclusion.objective);
     out
 }
 
@@ -47,7 +47,7 @@ pub(super) fn html(conclusion: &Conclusion) -> String {
             let _ = write!(lists, "<b>{heading}</b>{}", list(sentences));
         }
     }
-    let answer = format!("Objective {}: {}", conclusion.objective, conclusion.holds.words());
+    let answer = format!("Objective {}: {}", conclusion.objective, conclusion.holds);
     format!("<div class=\"{class}\" id=\"objective\"><strong>{}</strong>{lists}</div>", escape(&answer))
 }
 
@@ -71,7 +71,7 @@ fn list(sentences: &[String]) -> String {
 pub(crate) fn trial_line(trial: &Trial) -> String {
     let terms: Vec<String> = trial.terms.iter().map(|term| format!("{} ({})", term.term, term.shown)).collect();
     let reasons = if trial.reasons.is_empty() { String::new() } else { format!("; {}", trial.reasons.join("; ")) };
-    format!("{:>10.0}/s {:<6} {}{reasons}", trial.rate, trial.holds().words(), terms.join(", "))
+    format!("{:>10.0}/s {:<6} {}{reasons}", trial.rate, trial.holds(), terms.join(", "))
 }
 
 /// The report of a search.

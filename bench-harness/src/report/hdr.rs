@@ -36,7 +36,7 @@ pub fn log(result: &RunResult) -> io::Result<String> {
         let length = Duration::try_from_secs_f64(seconds).map_err(io::Error::other)?;
         for metric in Metric::ALL {
             let Some(latency) = latencies.get(&metric).filter(|latency| latency.count() > 0) else { continue };
-            let tag = format!("{prefix}{}", metric.name());
+            let tag = format!("{prefix}{metric}");
             let written = writer.write_histogram(&histogram(latency)?, Duration::from_secs(from_s.into()), length, Tag::new(&tag));
             written.map_err(io::Error::other)?;
         }

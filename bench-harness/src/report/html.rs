@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::nodes::{self, Table};
 use super::page::{escape, flat, page, pairs};
 use super::plot::{self, Line, Marks};
-use super::{cost_rows, metric_name, number, terminal, utc};
+use super::{assignments, cost_rows, metric_name, number, terminal, utc};
 use crate::objective::{Figure, Objective, percent, show_time};
 use crate::report::host_line;
 use crate::result::{Metric, RunResult, Window};
@@ -14,7 +14,11 @@ use crate::stages::StageReport;
 /// The report of a run.
 pub fn run(result: &RunResult) -> String {
     let mut body = String::new();
-    head(&mut body, &result.title, &format!("{}: {}; {}", result.scenario, target(result), result.durability));
+    head(
+        &mut body,
+        &result.title,
+        &format!("{}: {}; {}", result.scenario, terminal::described(&result.target).trim_end(), result.durability),
+    );
     let facts = terminal::in_force(&result.target).map_or(String::new(), |line| format!("Topic: {line}. "));
     let began = (result.started_unix_ms > 0).then(|| utc(result.started_unix_ms, "Run on %F at %T UTC."));
     body.push_str(&format!("<p class=\"soft\">{}{}</p>", escape(&facts), began.unwrap_or_default()));
@@ -62,7 +66,12 @@ pub fn run(result: &RunResult) -> String {
     body.push_str(&around(result.disk.as_ref(), result.host.as_ref()));
     body.push_str(&folded("Scenario", &pairs(result.settings.clone())));
     body.push_str(&folded("As text", &format!("<pre>{}</pre>", escape(&terminal::run(result)))));
-    page(&format!("{}: {}", result.scenario, target(result)), &body, result, &format!("{}.json", result.scenario))
+    page(
+        &format!("{}: {}", result.scenario, terminal::described(&result.target).trim_end()),
+        &body,
+        result,
+        &format!("{}.json", result.scenario),
+    )
 }
 
 /// What a field of the generator's check means.
@@ -87,11 +96,6 @@ fn generator_label(key: &str) -> String {
     label.to_owned()
 }
 
-fn target(result: &RunResult) -> String {
-    let settings: Vec<String> = result.target.settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    format!("{}{} {}", result.target.name, terminal::version(&result.target), settings.join(", ")).trim_end().to_string()
-}
-
 pub(super) fn head(body: &mut String, title: &str, line: &str) {
     body.push_str(&format!("<h1>{}</h1><p class=\"soft\">{}</p>", escape(title), escape(line)));
 }
@@ -99,8 +103,7 @@ pub(super) fn head(body: &mut String, title: &str, line: &str) {
 /// Changes of the scenario by the command line.
 pub(super) fn changed(body: &mut String, overrides: &BTreeMap<String, String>) {
     if !overrides.is_empty() {
-        let all: Vec<String> = overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        body.push_str(&format!("<p>Changed on the command line: {}</p>", escape(&all.join(", "))));
+        body.push_str(&format!("<p>Changed on the command line: {}</p>", escape(&assignments(overrides))));
     }
 }
 

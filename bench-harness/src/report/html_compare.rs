@@ -8,19 +8,16 @@ use super::plot::{self, Line};
 use super::terminal::{interval, verdict_text};
 use super::{metric_name, number, terminal};
 use crate::report::host_line;
+use crate::result::Metric;
 use crate::result::comparison::{CompareResult, Levels, Row, Side};
-use crate::result::{Metric, TargetInfo};
 use crate::stats::Winner;
 use crate::stats::latency::Latency;
 
 /// The report of a comparison.
 pub fn page_of(result: &CompareResult) -> String {
     let mut body = String::new();
-    head(
-        &mut body,
-        &result.title,
-        &format!("{}: A is {}, B is {}; {}", result.scenario, name(&result.a), name(&result.b), result.durability),
-    );
+    let [a, b] = [&result.a, &result.b].map(terminal::described);
+    head(&mut body, &result.title, &format!("{}: A is {}, B is {}; {}", result.scenario, a.trim_end(), b.trim_end(), result.durability));
     changed(&mut body, &result.overrides);
     body.push_str(&format!("<p class=\"soft\">{}</p>", escape(&host_line(&result.host))));
     let blocks = format!("Blocks: {}", terminal::blocks_line(result));
@@ -50,17 +47,8 @@ pub fn page_of(result: &CompareResult) -> String {
     body.push_str(&around(disk.as_ref(), Some(&result.host)));
     body.push_str(&folded("Scenario", &pairs(result.settings.clone())));
     body.push_str(&folded("As text", &format!("<pre>{}</pre>", escape(&terminal::compare(result)))));
-    page(
-        &format!("{}: {} and {}", result.scenario, result.a.name, result.b.name),
-        &body,
-        result,
-        &format!("{}-compare.json", result.scenario),
-    )
-}
-
-fn name(target: &TargetInfo) -> String {
-    let settings: Vec<String> = target.settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    format!("{}{} {}", target.name, terminal::version(target), settings.join(", ")).trim_end().to_string()
+    let title = format!("{}: {} and {}", result.scenario, result.a.name, result.b.name);
+    page(&title, &body, result, &format!("{}-compare.json", result.scenario))
 }
 
 /// Percentiles of both targets, one plot for each common metric.

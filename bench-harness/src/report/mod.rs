@@ -16,6 +16,8 @@ mod page;
 mod plot;
 pub mod terminal;
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use crate::number::number;
@@ -48,4 +50,9 @@ pub(crate) fn host_line(host: &Value) -> String {
     parts.extend(text("kernel_release").map(|release| format!("Linux {release}")));
     parts.extend(host.get("platform").and_then(|p| p.get("kind")).and_then(Value::as_str).map(str::to_string));
     if parts.is_empty() { "unknown host".into() } else { parts.join(", ") }
+}
+
+/// Such as `a=1, b=2`.
+pub(crate) fn assignments(settings: &BTreeMap<String, String>) -> String {
+    settings.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ")
 }

@@ -7,6 +7,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::objective::percent;
+use crate::result::merge::add_histograms;
 use crate::result::{Metric, RunResult, Window};
 use crate::stats::latency::Latency;
 
@@ -61,9 +62,7 @@ fn steps(result: &RunResult) -> Vec<Window> {
             Some(last) => {
                 last.seconds += window.seconds;
                 last.counts.add(&window.counts);
-                for (metric, latency) in &window.latency {
-                    last.latency.entry(*metric).or_default().merge(latency);
-                }
+                add_histograms(&mut last.latency, &window.latency);
             }
             None => steps.push(window.clone()),
         }

@@ -17,7 +17,7 @@ pub fn text(result: &RunResult) -> String {
     out.push_str("# TYPE coreline_bench_latency_seconds summary\n# UNIT coreline_bench_latency_seconds seconds\n");
     for metric in Metric::ALL {
         let Some(latency) = result.latency(metric).filter(|latency| latency.count() > 0) else { continue };
-        let series = format!("{of},metric=\"{}\"", metric.name());
+        let series = format!("{of},metric=\"{metric}\"");
         for q in QUANTILES {
             // Quantiles with too few samples are left out.
             if let Some(ns) = latency.quantile(q) {

@@ -128,9 +128,9 @@ struct Canvas {
 }
 
 impl Canvas {
-    fn new(title: &str) -> Canvas {
+    fn new(title: &str, height: f64) -> Canvas {
         let title = escape(title);
-        Canvas { out: format!("<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{title}\"><title>{title}</title>") }
+        Canvas { out: format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{title}\"><title>{title}</title>") }
     }
 
     /// The title of the axes.
@@ -177,9 +177,9 @@ impl Canvas {
         let _ = write!(self.out, "<polyline class=\"line c{}\" points=\"{}\"/>", class % 6, path.trim_end());
     }
 
-    fn legend(&mut self, labels: &[&str]) {
+    fn legend(&mut self, lines: &[Line]) {
         let mut x = LEFT;
-        for (i, label) in labels.iter().enumerate() {
+        for (i, Line { label, .. }) in lines.iter().enumerate() {
             let y = HEIGHT - 10.0;
             let _ = write!(self.out, "<rect class=\"fill c{}\" x=\"{x:.1}\" y=\"{:.1}\" width=\"12\" height=\"4\"/>", i % 6, y - 6.0);
             self.text(x + 18.0, y, "start", label);
@@ -199,7 +199,7 @@ pub(super) fn percentiles(title: &str, series: &[(String, &Latency)], marks: &Ma
         series.iter().map(|(label, latency)| Line { label: label.clone(), points: percentile_points(latency) }).collect();
     let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)).chain(marks.limits.iter().map(|l| l.ns)), true, false);
     let nines = lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)).fold(1.0, f64::max);
-    let mut canvas = Canvas::new(title);
+    let mut canvas = Canvas::new(title, HEIGHT);
     canvas.caption("time (logarithmic) by percentile");
     canvas.grid_y(&y, show_time);
     for (at, label) in [
@@ -224,7 +224,7 @@ pub(super) fn percentiles(title: &str, series: &[(String, &Latency)], marks: &Ma
     for (at, ns) in marks.limits.iter().filter_map(|limit| Some((-(1.0 - limit.quantile?).log10() / nines, limit.ns))) {
         let _ = write!(canvas.out, "<circle class=\"point\" cx=\"{:.1}\" cy=\"{:.1}\" r=\"4\"/>", x_at(at.min(1.0)), y_at(y.place(ns)));
     }
-    canvas.legend(&lines.iter().map(|line| line.label.as_str()).collect::<Vec<_>>());
+    canvas.legend(&lines);
     canvas.end()
 }
 
@@ -272,7 +272,7 @@ pub(super) fn over_time(
     let ends = shaded.iter().flat_map(|(from, to)| [*from, *to]);
     let x = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)).chain(ends), false, true);
     let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)).chain(marks.limits.iter().map(|l| l.ns)), log, true);
-    let mut canvas = Canvas::new(title);
+    let mut canvas = Canvas::new(title, HEIGHT);
     canvas.caption(title);
     for (from, to) in shaded {
         let (from, to) = (x_at(x.place(*from)), x_at(x.place(*to)));
@@ -292,7 +292,7 @@ pub(super) fn over_time(
         canvas.line(i, peaks(&line.points).map(|(at, value)| (x.place(at), y.place(value))));
     }
     canvas.limits(&y, &marks.limits);
-    canvas.legend(&lines.iter().map(|line| line.label.as_str()).collect::<Vec<_>>());
+    canvas.legend(lines);
     canvas.end()
 }
 
@@ -300,7 +300,7 @@ pub(super) fn over_time(
 pub(super) fn by_load(title: &str, lines: &[Line]) -> String {
     let x = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)), false, true);
     let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)), true, false);
-    let mut canvas = Canvas::new(title);
+    let mut canvas = Canvas::new(title, HEIGHT);
     canvas.caption(title);
     canvas.grid_y(&y, show_time);
     for tick in x.ticks() {
@@ -313,7 +313,7 @@ pub(super) fn by_load(title: &str, lines: &[Line]) -> String {
             let _ = write!(canvas.out, "<circle class=\"fill c{}\" cx=\"{cx:.1}\" cy=\"{cy:.1}\" r=\"3\"/>", i % 6);
         }
     }
-    canvas.legend(&lines.iter().map(|line| line.label.as_str()).collect::<Vec<_>>());
+    canvas.legend(lines);
     canvas.end()
 }
 
@@ -332,9 +332,7 @@ pub(super) fn shares(title: &str, rows: &[(String, Vec<(String, f64)>)]) -> Stri
     names.sort_by_key(|name| class(name));
     let legend_y = rows.len() as f64 * ROW + 20.0;
     let height = legend_y + names.len().div_ceil(LEGEND_COLUMNS) as f64 * 18.0;
-    let title = escape(title);
-    let mut canvas =
-        Canvas { out: format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{title}\"><title>{title}</title>") };
+    let mut canvas = Canvas::new(title, height);
     for (i, (label, parts)) in rows.iter().enumerate() {
         let (y, mut x) = (i as f64 * ROW + 4.0, LABEL);
         canvas.text(LABEL - 8.0, y + 17.0, "end", label);
@@ -369,9 +367,7 @@ pub(super) fn ratios(title: &str, rows: &[(String, Ratio, bool)]) -> String {
     let finite = rows.iter().flat_map(|(_, r, _)| [r.low, r.point, r.high]).filter(|v| v.is_finite() && *v > 0.0);
     let reach = finite.map(|v| v.ln().abs()).fold(0.2, f64::max).min(6.0) * 1.05;
     let place = |value: f64| LABEL + (value.ln().clamp(-reach, reach) / reach + 1.0) / 2.0 * (WIDTH - LABEL - RIGHT);
-    let title = escape(title);
-    let mut canvas =
-        Canvas { out: format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{title}\"><title>{title}</title>") };
+    let mut canvas = Canvas::new(title, height);
     for tick in [0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 0.8, 1.0, 1.25, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0] {
         let crowded = (tick == 0.8 || tick == 1.25) && reach > 2.0;
         if crowded || f64::ln(tick).abs() > reach {

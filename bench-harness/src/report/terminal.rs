@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use coreline_text::figures::list;
 
+use super::assignments;
 use super::nodes::{self, Table};
 use crate::cost::ServerCost;
 use crate::number::number;
@@ -38,11 +39,10 @@ pub(super) fn is_main_figure(result: &RunResult, name: &str) -> bool {
 
 /// The replicas and settings of the run's topics, and the nodes that led them.
 pub(super) fn in_force(target: &TargetInfo) -> Option<String> {
-    let settings: Vec<String> = target.promise.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let leaders: Vec<i32> = target.leaders.iter().filter(|(_, led)| **led > 0).map(|(node, _)| *node).collect();
     let nodes = if leaders.len() == 1 { "node" } else { "nodes" };
-    (!settings.is_empty())
-        .then(|| format!("{}; led by {nodes} {} in a cluster of {}", settings.join(", "), list(&leaders), target.leaders.len()))
+    let settings = assignments(&target.promise);
+    (!settings.is_empty()).then(|| format!("{settings}; led by {nodes} {} in a cluster of {}", list(&leaders), target.leaders.len()))
 }
 
 /// All that a latency must be quoted with, in one line.
@@ -69,8 +69,7 @@ pub fn run(result: &RunResult) -> String {
     let _ = writeln!(out, "target      {}{}, {}", result.target.name, version(&result.target), result.durability);
     out.extend(in_force(&result.target).map(|line| format!("topic       {line}\n")));
     if !result.target.settings.is_empty() {
-        let settings: Vec<String> = result.target.settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        let _ = writeln!(out, "            {}", settings.join(", "));
+        let _ = writeln!(out, "            {}", assignments(&result.target.settings));
     }
     changed(&mut out, &result.overrides);
     for line in &result.unused {
@@ -111,9 +110,8 @@ pub fn run(result: &RunResult) -> String {
         None if generator.late_max_us.is_some() => "lateness unknown (too few records)".to_string(),
         None => "closed loop".to_string(),
     };
-    let per_gb = generator.cpu_s_per_gb.map_or(String::new(), |s| format!(", {} CPU-s/GB", number(s)));
-    let per_million = generator.cpu_s_per_million.map_or(String::new(), |s| format!(", {} CPU-s/M records", number(s)));
-    let _ = writeln!(out, "generator   {late}, {} % of the schedule sent{per_gb}{per_million}", share_percent(generator.sent_share));
+    let cost = cpu_per(generator.cpu_s_per_gb, generator.cpu_s_per_million);
+    let _ = writeln!(out, "generator   {late}, {} % of the schedule sent{cost}", share_percent(generator.sent_share));
     if let (Some(busiest), Some(waited)) = (generator.busiest_thread, generator.waited_for_cpu_s) {
         let threads =
             if generator.threads == 1 { "its thread".to_string() } else { format!("the busiest of its {} threads", generator.threads) };
@@ -172,8 +170,7 @@ fn quiet_line(quiet: &Quiet, cpus: &str) -> String {
 /// Changes by the command line.
 fn changed(out: &mut String, overrides: &BTreeMap<String, String>) {
     if !overrides.is_empty() {
-        let all: Vec<String> = overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        let _ = writeln!(out, "changed     {}", all.join(", "));
+        let _ = writeln!(out, "changed     {}", assignments(overrides));
     }
 }
 
@@ -217,11 +214,12 @@ fn delivery(out: &mut String, result: &RunResult) {
     }
 }
 
+fn cpu_per(gb: Option<f64>, million: Option<f64>) -> String {
+    let gb = gb.map_or(String::new(), |s| format!(", {} CPU-s/GB", number(s)));
+    gb + &million.map_or(String::new(), |s| format!(", {} CPU-s/M records", number(s)))
+}
+
 fn cost_lines(out: &mut String, cost: &ServerCost) {
-    let per = |gb: Option<f64>, million: Option<f64>| {
-        let gb = gb.map_or(String::new(), |s| format!(", {} CPU-s/GB", number(s)));
-        gb + &million.map_or(String::new(), |s| format!(", {} CPU-s/M records", number(s)))
-    };
     if let Some(server) = &cost.server {
         let _ = writeln!(
             out,
@@ -229,7 +227,7 @@ fn cost_lines(out: &mut String, cost: &ServerCost) {
             number(server.cpu_s),
             number(server.cpu_percent),
             server.cpu_source,
-            per(cost.server_cpu_s_per_gb, cost.server_cpu_s_per_million)
+            cpu_per(cost.server_cpu_s_per_gb, cost.server_cpu_s_per_million)
         );
         let calls = match (&server.system_calls, &server.system_calls_missing) {
             (Some(calls), _) => number(*calls as f64),
@@ -253,7 +251,7 @@ fn cost_lines(out: &mut String, cost: &ServerCost) {
         out,
         "whole host  {} CPU-s{}; steal {} s; pressure: CPU {} %, I/O {} %, memory {} %",
         shown(host.busy_cpu_s),
-        per(cost.host_cpu_s_per_gb, cost.host_cpu_s_per_million),
+        cpu_per(cost.host_cpu_s_per_gb, cost.host_cpu_s_per_million),
         shown(host.steal_s),
         shown(host.cpu_pressure_percent),
         shown(host.io_pressure_percent),
@@ -361,8 +359,7 @@ pub fn compare(result: &CompareResult) -> String {
     let mut out = String::new();
     let _ = writeln!(out, "\n{}: {}", result.scenario, result.title);
     for (side, target) in [("A", &result.a), ("B", &result.b)] {
-        let settings: Vec<String> = target.settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        let _ = writeln!(out, "{side}           {}{} {}", target.name, version(target), settings.join(", "));
+        let _ = writeln!(out, "{side}           {}", described(target));
     }
     let _ = writeln!(out, "durability  {}", result.durability);
     changed(&mut out, &result.overrides);
@@ -455,6 +452,11 @@ pub(super) fn version(target: &TargetInfo) -> String {
     let sum = target.sha256.as_ref().map(|digits| format!("sha256 {digits}"));
     let parts: Vec<String> = target.version.iter().chain(&target.commit).cloned().chain(io_mode(target)).chain(sum).collect();
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
+}
+
+/// Its name, version and settings. Without settings it ends in a space.
+pub(super) fn described(target: &TargetInfo) -> String {
+    format!("{}{} {}", target.name, version(target), assignments(&target.settings))
 }
 
 /// A ratio with its interval.

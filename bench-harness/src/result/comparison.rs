@@ -97,7 +97,7 @@ fn remarks<'a>(blocks: impl Iterator<Item = &'a Measured>) -> Vec<String> {
 }
 
 /// One block: its figures without the time line.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Measured {
     /// The block.
     pub block: Block,
@@ -112,7 +112,7 @@ pub struct Measured {
     /// CPU seconds stolen by the hypervisor during the measured phase.
     pub steal_s: Option<f64>,
     /// Seconds of the measured phase in which records were due and none was acknowledged.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "super::is_zero")]
     pub stalled_s: u32,
     /// The pauses of a Coreline's shards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -123,21 +123,6 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// A block of which nothing is known yet.
-    pub(crate) fn of(block: Block) -> Measured {
-        Measured {
-            block,
-            figures: BTreeMap::new(),
-            verdict: Default::default(),
-            errors: BTreeMap::new(),
-            started_unix_ms: 0,
-            steal_s: None,
-            stalled_s: 0,
-            pauses: Vec::new(),
-            repeated: false,
-        }
-    }
-
     /// Why this block stands out; `None` for an ordinary one.
     fn remark(&self) -> Option<String> {
         let stalled = (self.stalled_s > 0).then(|| format!("no progress for {} s", self.stalled_s));
@@ -149,7 +134,7 @@ impl Measured {
 }
 
 /// One run of one target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Block {
     /// The target.
     pub side: Side,
@@ -172,18 +157,13 @@ impl fmt::Display for Block {
 }
 
 /// One of the two targets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
 pub enum Side {
     /// The first target.
+    #[default]
     A = 0,
     /// The second.
     B = 1,
-}
-
-impl fmt::Display for Side {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Side::A { "A" } else { "B" })
-    }
 }
 
 /// One figure of both targets.
@@ -238,7 +218,7 @@ pub struct WarmUp {
     /// Seconds of load.
     pub seconds: u32,
     /// Seconds of warm-up that it had for earlier comparisons of a series.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "super::is_zero")]
     pub earlier_s: u32,
     /// How it ended.
     pub end: End,
@@ -283,10 +263,6 @@ pub struct WarmBlock {
     pub p50_us: Option<f64>,
 }
 
-fn is_zero(number: &u32) -> bool {
-    *number == 0
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -294,10 +270,10 @@ mod tests {
     #[test]
     fn a_block_without_progress_or_on_time_stands_out() {
         let block = Block { side: Side::B, pair: 1, noise: false, level: None };
-        let stalled = Measured { stalled_s: 3, ..Measured::of(block) };
-        let mut late = Measured { repeated: true, ..Measured::of(Block { noise: true, ..block }) };
+        let stalled = Measured { stalled_s: 3, block, ..Measured::default() };
+        let mut late = Measured { repeated: true, block: Block { noise: true, ..block }, ..Measured::default() };
         late.verdict.reasons.push("the generator was late: p99 of its lateness is 5000 us, the limit is 1000 us".into());
-        let all = [Measured::of(block), stalled, late.clone(), late];
+        let all = [Measured { block, ..Measured::default() }, stalled, late.clone(), late];
         assert_eq!(
             remarks(all.iter()),
             ["no progress for 3 s: pair 2 B", "the generator was late, measured again: noise pair 2 B (2 times)"]

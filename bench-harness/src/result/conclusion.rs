@@ -5,26 +5,17 @@ use serde::{Deserialize, Serialize};
 use crate::objective::Outcome;
 
 /// The answer to "does it hold?".
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "lowercase")]
 pub enum Holds {
     /// Every term held, and the server kept up.
     Met,
     /// A term did not hold, or the server lost records or fell behind.
     Missed,
     /// The run proves neither.
+    #[strum(to_string = "cannot tell")]
     CannotTell,
-}
-
-impl Holds {
-    /// For people.
-    pub fn words(self) -> &'static str {
-        match self {
-            Holds::Met => "met",
-            Holds::Missed => "missed",
-            Holds::CannotTell => "cannot tell",
-        }
-    }
 }
 
 /// What a run says about an objective.

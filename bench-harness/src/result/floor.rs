@@ -1,7 +1,5 @@
 //! What a result says of the floors: the distance from them, the storing floor's promise and route, and what held the run back.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// One figure of the same load on the floor.
@@ -44,8 +42,9 @@ pub enum Promise {
 }
 
 /// How the storing floor writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Route {
     /// Flushed before the answer: to a journal, and later to each partition's file.
     Twice,
@@ -53,16 +52,6 @@ pub enum Route {
     Placed,
     /// Unflushed: answers at once, writes pieces of 1 MiB or more, and flushes every second.
     Behind,
-}
-
-impl fmt::Display for Route {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Route::Twice => "twice",
-            Route::Placed => "placed",
-            Route::Behind => "behind",
-        })
-    }
 }
 
 /// How much of each resource a run used, from 0 to 1. `None` where that was not measured.

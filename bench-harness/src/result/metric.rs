@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// A latency. All are in nanoseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Metric {
     /// From the intended time of a record to its acknowledgement.
     ProduceResponse,
@@ -24,16 +25,4 @@ impl Metric {
     /// All of them.
     pub const ALL: [Metric; 6] =
         [Metric::ProduceResponse, Metric::ProduceService, Metric::E2eResponse, Metric::E2eService, Metric::Lateness, Metric::LatenessOwn];
-
-    /// Name as in JSON and in objectives.
-    pub fn name(self) -> &'static str {
-        match self {
-            Metric::ProduceResponse => "produce_response",
-            Metric::ProduceService => "produce_service",
-            Metric::E2eResponse => "e2e_response",
-            Metric::E2eService => "e2e_service",
-            Metric::Lateness => "lateness",
-            Metric::LatenessOwn => "lateness_own",
-        }
-    }
 }

@@ -147,7 +147,6 @@ pub struct TargetInfo {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub promise: BTreeMap<String, String>,
     /// Its version, as far as it tells.
-    #[serde(default)]
     pub version: Option<String>,
     /// Coreline's I/O mode: `uring`, `epoll`, or `epoll and uring` for a cluster of both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -159,7 +158,6 @@ pub struct TargetInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
     /// Why it counts as dead, if it does.
-    #[serde(default)]
     pub died: Option<String>,
     /// In a comparison: the commit that it was built from, by `--commit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -306,9 +304,7 @@ pub struct Counts {
     pub arrived: u64,
 }
 
-fn is_zero(count: &u64) -> bool {
-    *count == 0
-}
+fn is_zero<T: Default + PartialEq>(count: &T) -> bool { *count == T::default() }
 
 impl Counts {
     /// Adds another period.
@@ -395,10 +391,8 @@ pub struct GeneratorCheck {
     /// The p99 of the intended-time error in the measured phase, microseconds; `None` for a closed loop or too few samples.
     pub late_p99_us: Option<f64>,
     /// The quantile and its value in microseconds that the verdict uses: the p99, or p90 or p50 with fewer samples.
-    #[serde(default)]
     pub late_carried: Option<(f64, f64)>,
     /// The p99 of the lateness without the time in which load threads had no CPU: an upper limit for the generator's own part.
-    #[serde(default)]
     pub late_own_p99_us: Option<f64>,
     /// Largest intended-time error in the measured phase, microseconds.
     pub late_max_us: Option<f64>,
@@ -418,13 +412,10 @@ pub struct GeneratorCheck {
     pub spin_us: u64,
     /// Share of the measured phase in which the busiest load thread ran, with spinning. In a closed loop a value near 1 means that the load
     /// generator is the bottleneck.
-    #[serde(default)]
     pub busiest_thread: Option<f64>,
     /// Seconds of the measured phase in which load threads waited for a CPU, in total.
-    #[serde(default)]
     pub waited_for_cpu_s: Option<f64>,
     /// Steal time of all CPUs in the measured phase, CPU seconds; `None` if not available.
-    #[serde(default)]
     pub steal_s: Option<f64>,
     /// The intended-time error of the seconds in which the hypervisor took nothing from the load threads' CPUs (of any, where they are not
     /// kept on some); `None` for a closed loop and where the host does not tell.

@@ -1,7 +1,5 @@
 //! The result of `neighbours`, as `--json` writes it. `schema/result-v1.json` describes each field.
 
-use std::fmt;
-
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::Value;
@@ -33,7 +31,7 @@ pub(crate) struct TargetRows {
 }
 
 /// The quiet client beside one neighbour.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Row {
     pub(crate) neighbour: Kind,
     /// Acknowledged records that were due in the measured phase.
@@ -57,31 +55,13 @@ pub(crate) struct Row {
     pub(crate) brokers: u32,
 }
 
-impl Row {
-    /// A row without figures.
-    pub(crate) fn new(neighbour: Kind) -> Row {
-        Row {
-            neighbour,
-            samples: 0,
-            p50_ns: None,
-            p99_ns: None,
-            max_ns: None,
-            lateness_p99_ns: None,
-            count: 0,
-            bytes: 0,
-            work: String::new(),
-            cannot_tell: None,
-            left_behind: Vec::new(),
-            brokers: 0,
-        }
-    }
-}
-
 /// The rows run in this order. Metadata is last, because a broker is busy for a while with deleting its partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Kind {
     /// No neighbour, as the reference.
+    #[default]
     Alone,
     /// A producer of uncompressed batches of 1 MB, to a topic with compression.type=gzip.
     Recompression,
@@ -97,10 +77,4 @@ pub(crate) enum Kind {
     Rebalances,
     /// A flood of Metadata requests for many partitions.
     Metadata,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.to_possible_value().map_or(Ok(()), |value| f.pad(value.get_name()))
-    }
 }

@@ -116,7 +116,6 @@ pub(super) struct Conductor<'a> {
     out: Outcome,
     shown: u32,
     phase: &'static str,
-    cpu_at: f64,
     /// The sum of the end offsets before the load.
     ends_before: i64,
 }
@@ -159,7 +158,6 @@ impl<'a> Conductor<'a> {
             out,
             shown: 0,
             phase,
-            cpu_at: 0.0,
             ends_before: places.end.iter().sum(),
         })
     }
@@ -422,14 +420,12 @@ impl<'a> Conductor<'a> {
         if go_on {
             self.out.timeline.measured_from = Some(from);
             self.enter("measured", from);
-            self.cpu_at = own_cpu();
+            let cpu_at = own_cpu();
             let threads_at = self.thread_times();
             let host_at = HostCounts::read();
-            let mut restart = s.restart.filter(|r| r.node.is_none()).map(|r| (at(from + r.at_s), r));
+            let mut restart = s.restart.filter(|r| r.node.is_none());
             while go_on && now_ns() < at(to) {
-                if let Some((when, r)) = restart.filter(|(when, _)| now_ns() >= *when) {
-                    restart = None;
-                    let _ = when;
+                if let Some(r) = restart.take_if(|r| now_ns() >= at(from + r.at_s)) {
                     self.restart(r)?;
                 }
                 if let Some(failing) = &mut self.failing {
@@ -448,7 +444,7 @@ impl<'a> Conductor<'a> {
                 }
             }
             self.shared.builds_backlog.store(false, Ordering::Relaxed);
-            self.out.cpu_s = own_cpu() - self.cpu_at;
+            self.out.cpu_s = own_cpu() - cpu_at;
             self.out.steal_s = HostCounts::read().since(&host_at, 0.0).steal_s;
             let between = |((ran, waited), (ran_at, waited_at)): (&(u64, u64), &(u64, u64))| {
                 (ran.saturating_sub(*ran_at) as f64 / 1e9, waited.saturating_sub(*waited_at) as f64 / 1e9)
@@ -569,7 +565,7 @@ fn jobs(plan: &Plan, ids: &[(i64, i16)], places: &ReaderStart) -> Vec<Job> {
     let s = &plan.scenario;
     let threads = s.generator.threads as usize;
     let cpu = |i: usize| s.generator.cpus.get(i % s.generator.cpus.len().max(1)).copied();
-    let empty = |i| Job { producers: Vec::new(), readers: Vec::new(), coordinators: places.coordinators.clone(), idle: 0, cpu: cpu(i) };
+    let empty = |i| Job { coordinators: places.coordinators.clone(), cpu: cpu(i), ..Job::default() };
     let mut jobs: Vec<Job> = (0..threads).map(empty).collect();
     for p in 0..s.producers.count {
         let id = ids.get(p as usize).copied().unwrap_or((-1, -1));

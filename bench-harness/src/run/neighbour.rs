@@ -53,7 +53,7 @@ impl Run<'_> {
         let topics = [self.neighbour_topic()];
         self.found.topics.extend_from_slice(&topics);
         let topic = &scenario.topic;
-        let created = admin.create_topics(&topics, topic.partitions, topic.replication, &topic.config);
+        let created = admin.create_topics(&topics, topic.partitions, topic.replication, &topic.config, &[]);
         created.map_err(|error| contact::failed(&name, self.flag, error))?;
         let topology = setup::await_leaders(admin, &topics, topic, &name, self.flag)?;
         // New leaders may not be ready yet and would respond with errors.
@@ -68,11 +68,9 @@ impl NeighbourLoad {
         let generator = &plan.scenario.generator;
         let job = Job {
             producers: (0..asked.producers).map(|index| (index, (-1, -1))).collect(),
-            readers: Vec::new(),
-            coordinators: BTreeMap::new(),
-            idle: 0,
             // The next in turn after those of the measured load.
             cpu: generator.cpus.iter().copied().cycle().nth(generator.threads as usize),
+            ..Job::default()
         };
         let shared = Arc::new(Shared::new(now_ns(), topology));
         let (sender, parts) = channel();

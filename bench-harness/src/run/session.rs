@@ -162,7 +162,7 @@ pub(crate) fn observe(
     });
     let mut result = match (outcome, &mut *server) {
         (Ok(result), _) => result,
-        (Err(error), Server::Remote(_) | Server::Secured(_)) => return Err(error),
+        (Err(error), Server::Remote(_)) => return Err(error),
         (Err(error), Server::Local(local)) => return Err(with_its_end(error, local.unasked_end(), &local.log_end())),
     };
     if let Some(cap) = around.disk.as_ref().and_then(|disk| disk.rate).filter(|_| scenario.is_bulk) {

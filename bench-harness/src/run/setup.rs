@@ -19,10 +19,8 @@ use crate::scenario::{Assignment, Scenario, Topic};
 use crate::target::Target;
 use crate::target::contact::{connect, failed, is_final};
 
-/// Time limit until new topics have leaders.
+/// Time limit until new topics have leaders, and until leaders and coordinators are ready.
 const LEADER_WAIT: Duration = Duration::from_secs(300);
-/// Time limit until new leaders are ready.
-const OFFSETS_WAIT: Duration = Duration::from_secs(300);
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -92,7 +90,7 @@ pub(super) fn create_topics(
     created.extend_from_slice(&new);
     let topics = [&new[..], &t.existing].concat();
     let placed = new.first().map_or(Ok(Vec::new()), |first| reach.place(admin, first, t)).map_err(fail)?;
-    admin.create_placed(&new, t.partitions, t.replication, &t.config, &placed).map_err(|e| match e.kind() {
+    admin.create_topics(&new, t.partitions, t.replication, &t.config, &placed).map_err(|e| match e.kind() {
         std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => {
             failed(name, flag, format!("the server closed the connection at the first request. {}", admin.advice()))
         }
@@ -104,7 +102,7 @@ pub(super) fn create_topics(
     if scenario.background.partitions > 0 {
         let idle = format!("coreline-bench-{run_id:08x}-background");
         created.push(idle.clone());
-        admin.create_topics(&[idle], scenario.background.partitions, t.replication, &BTreeMap::new()).map_err(fail)?;
+        admin.create_topics(&[idle], scenario.background.partitions, t.replication, &BTreeMap::new(), &[]).map_err(fail)?;
     }
     let topology = await_leaders(admin, &topics, t, name, flag)?;
     let led = topology.led();
@@ -150,11 +148,16 @@ pub(crate) fn offsets(topology: &Topology, which: i64, flag: &Flag) -> std::io::
 
 /// [`offsets`] with retries, because a new leader may not be ready yet.
 pub(super) fn offsets_patiently(topology: &Topology, which: i64, name: &str, flag: &Flag) -> Result<Vec<i64>, BenchError> {
+    patiently(name, flag, || offsets(topology, which, flag))
+}
+
+/// Repeats a request until it succeeds, or waiting cannot help.
+fn patiently<T>(name: &str, flag: &AtomicBool, mut request: impl FnMut() -> std::io::Result<T>) -> Result<T, BenchError> {
     let begun = Instant::now();
     loop {
-        match offsets(topology, which, flag) {
-            Ok(offsets) => return Ok(offsets),
-            Err(e) if begun.elapsed() > OFFSETS_WAIT || is_final(&e) => return Err(failed(name, flag, e)),
+        match request() {
+            Ok(answer) => return Ok(answer),
+            Err(e) if begun.elapsed() > LEADER_WAIT || is_final(&e) => return Err(failed(name, flag, e)),
             Err(_) => pause(PAUSE, flag)?,
         }
     }
@@ -175,15 +178,7 @@ pub(super) fn coordinators(
                 .prepare_share_group(&group_name(run_id, &consumers.name, copy), consumers.record_limit)
                 .map_err(|e| failed(name, flag, e))?;
         }
-        let begun = Instant::now();
-        let address = loop {
-            match admin.coordinator(&group_name(run_id, &consumers.name, 0)) {
-                Ok(address) => break address,
-                Err(e) if begun.elapsed() > LEADER_WAIT || is_final(&e) => return Err(failed(name, flag, e)),
-                Err(_) => pause(PAUSE, flag)?,
-            }
-        };
-        found.insert(i, address);
+        found.insert(i, patiently(name, flag, || admin.coordinator(&group_name(run_id, &consumers.name, 0)))?);
     }
     Ok(found)
 }

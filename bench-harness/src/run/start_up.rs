@@ -96,7 +96,7 @@ fn first_ack(scenario: &Scenario, topology: &Topology, address: SocketAddr, numb
     });
     let batch = template.batch(1);
     let mut request = Vec::new();
-    produce::head(&mut request, version, 1, scenario.producers.acks.code(), 10_000, 1);
+    produce::head(None, &mut request, version, 1, scenario.producers.acks.code(), 10_000, 1);
     produce::topic(&mut request, version, &topology.topics[0], topology.id(0), 1);
     produce::partition(&mut request, version, 0, batch.len());
     request.extend_from_slice(batch);

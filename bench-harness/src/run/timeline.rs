@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::load::cells::Part;
+use crate::result::merge::{add_histograms, add_nodes};
 use crate::result::{ByNode, Counts, Measured, Metric, Window};
 use crate::stats::latency::Latency;
 
@@ -20,7 +21,7 @@ impl Timeline {
     /// Adds a part.
     pub(super) fn add(&mut self, part: Part) {
         if self.measured_from.is_some_and(|from| part.second >= from) {
-            crate::result::merge::add_nodes(&mut self.nodes, &part.nodes);
+            add_nodes(&mut self.nodes, &part.nodes);
         }
         let (counts, latency) = self.seconds.entry(part.second).or_default();
         counts.add(&part.counts);
@@ -52,9 +53,7 @@ impl Timeline {
         let mut all = Measured { seconds: f64::from(to.saturating_sub(from)), ..Default::default() };
         for (counts, latency) in self.seconds.range(from..to.max(from)).map(|(_, s)| s) {
             all.counts.add(counts);
-            for (metric, some) in latency {
-                all.latency.entry(*metric).or_default().merge(some);
-            }
+            add_histograms(&mut all.latency, latency);
         }
         all
     }

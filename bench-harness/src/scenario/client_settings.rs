@@ -236,8 +236,7 @@ impl Applier<'_> {
         {
             self.import.skip(&earlier, format!("{} overrides it", setting.place));
         }
-        self.import.set(key, value, &setting.place);
-        self.import.changed.push(key.to_owned());
+        self.import.change(key, value, &setting.place);
         None
     }
 
@@ -317,8 +316,7 @@ impl Applier<'_> {
         }
         for (key, value, cause) in changes.into_iter().filter(|(key, ..)| !self.around.changes.contains_key(*key)) {
             let place = self.import.found.get(cause).and_then(|found| found.place.clone()).unwrap_or(cause.to_owned());
-            self.import.set(key, value, &place);
-            self.import.changed.push(key.to_owned());
+            self.import.change(key, value, &place);
         }
     }
 }

@@ -86,23 +86,18 @@ pub(super) fn read(path: &Path, import: &mut Import) -> Result<Vec<Setting>, Str
         if records.count()? == 0 {
             return Err(records.refuse("a transaction needs a record"));
         }
-        change(import, "producers.transaction_records", Scalar::Int(records.count()?), &records.place);
+        import.change("producers.transaction_records", Scalar::Int(records.count()?), &records.place);
     } else if let Some(records) = document.take("requestsPerTransaction") {
         import.skip(&records.place, "this driverClass has no transactions; --set producers.transaction_records=N turns them on");
     }
     if name.contains(".redpanda.") && import.is_workload {
         for set in import.consumers() {
-            change(import, &format!("consumers.{set}.commit_ms"), Scalar::Int(REDPANDA_COMMIT_MS), &class.place);
+            import.change(&format!("consumers.{set}.commit_ms"), Scalar::Int(REDPANDA_COMMIT_MS), &class.place);
         }
     }
     let settings = clients(&mut document)?;
     document.finish(import);
     Ok(settings)
-}
-
-fn change(import: &mut Import, key: &str, value: Scalar, place: &str) {
-    import.set(key, value, place);
-    import.changed.push(key.to_owned());
 }
 
 fn topics(document: &mut Document, import: &mut Import) -> Result<(), String> {
@@ -111,11 +106,11 @@ fn topics(document: &mut Document, import: &mut Import) -> Result<(), String> {
         if replicas == 0 {
             return Err(item.refuse("a partition needs a replica"));
         }
-        change(import, "topic.replication", Scalar::Int(replicas), &item.place);
+        import.change("topic.replication", Scalar::Int(replicas), &item.place);
     }
     let config = document.take("topicConfig");
     for setting in config.map_or(Ok(Vec::new()), |item| block(&item, &document.file, Side::Both))? {
-        change(import, &format!("topic.config.{}", setting.name), Scalar::Text(setting.value), &setting.place);
+        import.change(&format!("topic.config.{}", setting.name), Scalar::Text(setting.value), &setting.place);
     }
     Ok(())
 }

@@ -96,7 +96,7 @@ pub(super) fn backlog(r: &mut Reader, duration_s: u32) -> Result<Option<Backlog>
     let meaning = "the consumers pause from the start of the measured phase until so many bytes are written; 0: they do not";
     let bytes = r.int("backlog.bytes", 0, 0..=1 << 50, meaning)? as u64;
     let drain_share = r.float("backlog.drain_share", 1.0, 0.0..=1.0, "the measured phase goes on until they have read this share of it")?;
-    let longest_s = r.int("backlog.longest_s", 86_400, 1..=WEEK_S, "but at most so many seconds in all (`--duration` sets it too)")? as u32;
+    let longest_s = r.u32("backlog.longest_s", 86_400, 1..=WEEK_S, "but at most so many seconds in all (`--duration` sets it too)")?;
     Ok((bytes > 0).then_some(Backlog { bytes, drain_share, longest_s: longest_s.max(duration_s) }))
 }
 

@@ -69,6 +69,12 @@ impl Import {
         self.found.insert(key.to_owned(), Found::imported(value, place));
     }
 
+    /// The same for a driver or `-F`, whose changes a report lists.
+    pub(super) fn change(&mut self, key: &str, value: Scalar, place: &str) {
+        self.set(key, value, place);
+        self.changed.push(key.to_owned());
+    }
+
     pub(super) fn skip(&mut self, place: &str, why: impl std::fmt::Display) {
         self.unused.push(format!("{place}: {why}"));
     }

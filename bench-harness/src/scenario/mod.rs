@@ -30,6 +30,7 @@ use std::sync::Arc;
 
 use coreline_wire::record::Compression;
 use nix::sys::signal::Signal;
+use strum::{EnumString, VariantNames};
 
 pub(crate) use client_defaults::NO_LINGER;
 pub use committed::{COMMITTED, names};
@@ -55,8 +56,6 @@ pub struct Scenario {
     pub name: String,
     /// One line about the measurement and its durability.
     pub title: String,
-    /// Its purpose, in a few sentences.
-    pub description: String,
     /// Duration of the measured phase, seconds.
     pub duration_s: u32,
     /// Duration of the warm-up, seconds.
@@ -142,7 +141,7 @@ pub struct Backlog {
 }
 
 /// The transactions of each producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Transactions {
     /// Most records of each.
     pub records: u64,
@@ -169,7 +168,8 @@ pub enum KeyDistribution {
 }
 
 /// The protocol of a consumer group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, VariantNames)]
+#[strum(serialize_all = "lowercase")]
 pub enum GroupProtocol {
     /// JoinGroup and SyncGroup; a member assigns.
     Classic,
@@ -313,7 +313,8 @@ impl Acks {
 }
 
 /// How records are assigned to partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Partitioner {
     /// A batch of records to one partition, or those of a short time; then the next partition.
     Sticky,
@@ -324,7 +325,8 @@ pub enum Partitioner {
 }
 
 /// Content of the values after the delivery header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, VariantNames)]
+#[strum(serialize_all = "lowercase")]
 pub enum Filler {
     /// Random bytes: do not compress.
     Random,
@@ -388,7 +390,8 @@ impl Producers {
 }
 
 /// How partitions are assigned to consumers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, VariantNames)]
+#[strum(serialize_all = "lowercase")]
 pub enum Assignment {
     /// By the load tester.
     Manual,

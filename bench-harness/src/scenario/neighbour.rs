@@ -28,12 +28,11 @@ pub struct Neighbour {
 
 pub(super) fn read(r: &mut Reader) -> Result<Option<Neighbour>, String> {
     // A rate in bytes needs the size of a record.
-    let value_bytes =
-        r.int("neighbour.value_bytes", 1_024, VALUE_BYTES_MIN as i64..=16 << 20, "bytes of each value of the neighbour")? as u32;
+    let value_bytes = r.u32("neighbour.value_bytes", 1_024, VALUE_BYTES_MIN as i64..=16 << 20, "bytes of each value of the neighbour")?;
     let rate = r.rate_or_none(RATE, value_bytes, "records per second, or bytes as in `100MB/s`, to a topic of its own; 0: no neighbour")?;
-    let partitions = r.int("neighbour.partitions", 8, 1..=10_000, "partitions of that topic")? as u32;
-    let producers = r.int("neighbour.producers", 2, 1..=100, "its producers")? as u32;
-    let batch_bytes = r.int("neighbour.batch_bytes", 65_536, 128..=32 << 20, "its largest batch, bytes")? as u32;
+    let partitions = r.u32("neighbour.partitions", 8, 1..=10_000, "partitions of that topic")?;
+    let producers = r.u32("neighbour.producers", 2, 1..=100, "its producers")?;
+    let batch_bytes = r.u32("neighbour.batch_bytes", 65_536, 128..=32 << 20, "its largest batch, bytes")?;
     // A pause of 30 ms at the end of a run of 3 s already leaves 1 % unanswered.
     let share_min = r.float("neighbour.share_min", 0.95, 0.0..=1.0, "smallest acknowledged share of its rate for a valid run")?;
     let has_rate = r.given().any(|key| key == RATE);

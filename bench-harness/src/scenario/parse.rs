@@ -372,7 +372,10 @@ mod tests {
     fn every_committed_scenario_parses() {
         for (name, _) in COMMITTED {
             let scenario = load(name, &Overrides::default()).unwrap_or_else(|e| panic!("{name}: {e}"));
-            assert!(!scenario.description.is_empty() && scenario.title != scenario.name, "{name} needs a title and a description");
+            assert!(
+                !scenario.settings["description"].is_empty() && scenario.title != scenario.name,
+                "{name} needs a title and a description"
+            );
         }
         assert!(load("no-such", &Overrides::default()).expect_err("unknown").to_string().contains("no scenario `no-such`"));
     }

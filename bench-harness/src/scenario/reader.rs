@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
 use coreline_tuning::value::nearest;
+use strum::VariantNames;
 
 use super::settings::KeyDoc;
 use super::show::quoted;
@@ -101,6 +103,11 @@ impl Reader {
         }
         self.settle(key, value);
         Ok(value)
+    }
+
+    /// The same for a range that 32 bits hold.
+    pub(super) fn u32(&mut self, key: &str, default: i64, range: RangeInclusive<i64>, meaning: &'static str) -> Result<u32, String> {
+        Ok(self.int(key, default, range, meaning)? as u32)
     }
 
     pub(super) fn float(&mut self, key: &str, default: f64, range: RangeInclusive<f64>, meaning: &'static str) -> Result<f64, String> {
@@ -215,6 +222,12 @@ impl Reader {
         }
     }
 
+    /// The same among the variants of an enum.
+    pub(super) fn variant<T: VariantNames + FromStr>(&mut self, key: &str, default: &str, meaning: &'static str) -> Result<T, String> {
+        let name = self.choice(key, default, T::VARIANTS, meaning)?;
+        name.parse().map_err(|_| self.complain(key, format!("`{name}` is not known")))
+    }
+
     /// A rate: a number above 0, or `max` as `None`, which is the default.
     pub(super) fn rate(&mut self, key: &str, record_bytes: u32, meaning: &'static str) -> Result<Option<f64>, String> {
         let value = match self.take(key, "0.001 to 1e9, \"max\"".to_string(), "max".to_string(), meaning) {
@@ -256,19 +269,14 @@ impl Reader {
         for (full, found) in &self.found {
             let Some(name) = full.strip_prefix(&prefix) else { continue };
             let text = match &found.value {
-                Scalar::Text(t) => t.clone(),
-                Scalar::Int(i) => i.to_string(),
-                Scalar::Float(f) => f.to_string(),
-                Scalar::Bool(b) => b.to_string(),
                 Scalar::Table => continue,
-                other => return Err(self.wrong(full, "a text", other)),
+                list @ (Scalar::Floats(_) | Scalar::Texts(_)) => return Err(self.wrong(full, "a text", list)),
+                single => single.plain(),
             };
             map.insert(name.to_string(), text);
         }
-        for name in map.keys() {
-            self.known.insert(format!("{prefix}{name}"));
-        }
         for (name, value) in &map {
+            self.known.insert(format!("{prefix}{name}"));
             self.settle(&format!("{prefix}{name}"), value);
         }
         Ok(map)

@@ -43,13 +43,13 @@ pub fn key_table() -> String {
 pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<Scenario, String> {
     let title =
         r.text("title", "", "heading of reports; without one, or if the command line changes the load, it is made from the keys")?;
-    let description = r.text("description", "", "what the scenario is for")?;
-    let duration_s = r.int("duration_s", 30, 1..=604_800, "duration of the measured phase, seconds (`--duration`)")? as u32;
-    let warmup_s = r.int("warmup_s", 5, 0..=3_600, "duration of the warm-up, seconds (`--warmup`)")? as u32;
+    r.text("description", "", "what the scenario is for")?;
+    let duration_s = r.u32("duration_s", 30, 1..=604_800, "duration of the measured phase, seconds (`--duration`)")?;
+    let warmup_s = r.u32("warmup_s", 5, 0..=3_600, "duration of the warm-up, seconds (`--warmup`)")?;
     let warmup_max_s =
         r.int("warmup_max_s", 0, 0..=3_600, "longest warm-up while throughput or p99 still drifts, seconds; 0: `warmup_s`")?;
-    let drain_s = r.int("drain_s", 10, 0..=600, "time for responses and consumers after the measured phase, seconds")? as u32;
-    let window_s = r.int("window_s", 1, 1..=3_600, "length of a window in the result's time line, seconds")? as u32;
+    let drain_s = r.u32("drain_s", 10, 0..=600, "time for responses and consumers after the measured phase, seconds")?;
+    let window_s = r.u32("window_s", 1, 1..=3_600, "length of a window in the result's time line, seconds")?;
     let topic = topic(r)?;
     // A rate in bytes needs the size of a record, but the table of keys lists the load first.
     let producers_from = r.docs.len();
@@ -59,8 +59,8 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     r.docs[producers_from..].rotate_left(producer_keys);
     let consumers = consumers.iter().map(|name| consumer(r, name)).collect::<Result<Vec<_>, _>>()?;
     let background = Background {
-        connections: r.int("background.connections", 0, 0..=200_000, "idle connections")? as u32,
-        partitions: r.int("background.partitions", 0, 0..=200_000, "unused partitions")? as u32,
+        connections: r.u32("background.connections", 0, 0..=200_000, "idle connections")?,
+        partitions: r.u32("background.partitions", 0, 0..=200_000, "unused partitions")?,
     };
     let neighbour = neighbour::read(r)?;
     let preload_bytes = r.int("preload.bytes", 0, 0..=1 << 44, "bytes of keys and values written before the run; 0: none")? as u64;
@@ -81,7 +81,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     if how == "freeze" && node < 0 {
         return Err(r.complain("restart.how", "freeze is for one node of a cluster, and needs restart.node"));
     }
-    let down_ms = r.int("restart.down_ms", 500, 0..=600_000, "milliseconds until the server is started again")? as u32;
+    let down_ms = r.u32("restart.down_ms", 500, 0..=600_000, "milliseconds until the server is started again")?;
     let (kill, freeze, node) = (how == "kill", how == "freeze", (node >= 0).then_some(node));
     let restart = (restart_at >= 0).then_some(Restart { at_s: restart_at as u32, kill, freeze, node, down_ms });
     if node.is_some() && restart.is_none() {
@@ -90,7 +90,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     if restart_at >= duration_s as i64 {
         return Err(r.complain("restart.at_s", format!("must be less than duration_s ({duration_s})")));
     }
-    let repeats = r.int("start_up.repeats", 0, 0..=1_000, "number of starts to measure instead of load; 0: none")? as u32;
+    let repeats = r.u32("start_up.repeats", 0, 0..=1_000, "number of starts to measure instead of load; 0: none")?;
     let how = r.choice("start_up.how", "stop", &["kill", "stop"], "how the server is ended before each start")?;
     let start_up = (repeats > 0).then_some(StartUp { repeats, kill: how == "kill" });
     let generator = generator(r)?;
@@ -109,7 +109,6 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     let scenario = Scenario {
         name: name.to_string(),
         title,
-        description,
         duration_s,
         warmup_s,
         warmup_max_s,
@@ -146,7 +145,7 @@ fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
     let records = r.int("tool.records", 500_000, 1..=1 << 36, "records that the stock producer sends")? as u64;
     let json = r.choice("tool.payload", "random", &["random", "json"], "their content")? == "json";
     let config = r.map("tool.config", "settings of the stock client")?;
-    let timeout_s = r.int("tool.timeout_s", 600, 1..=604_800, "its longest run, seconds")? as u32;
+    let timeout_s = r.u32("tool.timeout_s", 600, 1..=604_800, "its longest run, seconds")?;
     Ok(all.into_iter().find(|program| program.name() == name).map(|program| Tool { program, records, json, config, timeout_s, libs: None }))
 }
 
@@ -182,9 +181,9 @@ fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_by
 }
 
 fn topic(r: &mut Reader) -> Result<Topic, String> {
-    let count = r.int("topic.count", 1, 1..=extent::PARTITIONS_MAX as i64, "topics created for the run")? as u32;
+    let count = r.u32("topic.count", 1, 1..=extent::PARTITIONS_MAX as i64, "topics created for the run")?;
     let partitions =
-        r.int("topic.partitions", 1, 1..=100_000, "partitions of each topic; without it, `run` and `slo` let every node lead")? as u32;
+        r.u32("topic.partitions", 1, 1..=100_000, "partitions of each topic; without it, `run` and `slo` let every node lead")?;
     if u64::from(count) * u64::from(partitions) > extent::PARTITIONS_MAX {
         return Err(r.complain("topic.partitions", format!("topics x partitions must not exceed {}", extent::PARTITIONS_MAX)));
     }
@@ -230,17 +229,14 @@ fn load(r: &mut Reader, record_bytes: u32) -> Result<Load, String> {
 
 fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
     let acks = r.choice("producers.acks", "all", &["0", "1", "all"], "`acks` of the producers")?;
-    let partitioner = r.choice(
-        "producers.partitioner",
-        "sticky",
-        &["sticky", "round-robin", "keyed"],
+    let partitioner = r.variant("producers.partitioner", "sticky",
         "sticky: one batch, or the records of 10 ms or twice the linger, per partition in turn; round-robin: one record per partition in turn; keyed: by hash of the key",
     )?;
     let compression = r.choice("producers.compression", "none", &["none", "gzip", "snappy", "lz4", "zstd"], "codec of the batches")?;
-    let count = r.int("producers.count", 1, 0..=100_000, "producers, each with its own connection per broker; 0: none")? as u32;
+    let count = r.u32("producers.count", 1, 0..=100_000, "producers, each with its own connection per broker; 0: none")?;
     let per_topic = r.flag("producers.per_topic", false, "each producer writes to one topic, and each topic has `count` of them")?;
     let values = values::read(r)?;
-    let key_distribution = key_distribution(r, partitioner == "keyed")?;
+    let key_distribution = key_distribution(r, partitioner == Partitioner::Keyed)?;
     let transactions = extent::transactions(r)?;
     let p = Producers {
         count: if per_topic { count.saturating_mul(topics) } else { count },
@@ -255,27 +251,22 @@ fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
             "1" => Acks::Leader,
             _ => Acks::All,
         },
-        key_bytes: r.int("producers.key_bytes", 0, 0..=1024, "bytes of each key; 0: none; keyed needs at least 8")? as u32,
-        keys: r.int("producers.keys", 10_000, 1..=1_000_000, "different keys")? as u32,
-        partitioner: match partitioner.as_str() {
-            "round-robin" => Partitioner::RoundRobin,
-            "keyed" => Partitioner::Keyed,
-            _ => Partitioner::Sticky,
-        },
-        batch_bytes: r.int("producers.batch_bytes", 65_536, 128..=32 << 20, "largest batch before compression, bytes")? as u32,
+        key_bytes: r.u32("producers.key_bytes", 0, 0..=1024, "bytes of each key; 0: none; keyed needs at least 8")?,
+        keys: r.u32("producers.keys", 10_000, 1..=1_000_000, "different keys")?,
+        partitioner,
+        batch_bytes: r.u32("producers.batch_bytes", 65_536, 128..=32 << 20, "largest batch before compression, bytes")?,
         linger_ms: r.float("producers.linger_ms", 0.0, 0.0..=60_000.0, "milliseconds a batch waits for more records")?,
         compression: Compression::from_name(&compression).unwrap_or(Compression::None),
-        in_flight: r.int("producers.in_flight", 5, 1..=1_000, "produce requests in flight per connection")? as u32,
+        in_flight: r.u32("producers.in_flight", 5, 1..=1_000, "produce requests in flight per connection")?,
         idempotent: r.flag("producers.idempotent", true, "idempotent producers: retries create no duplicates")?,
         retries: r.flag("producers.retries", true, "retry a failed batch until `delivery_timeout_ms`")?,
-        request_timeout_ms: r.int(
+        request_timeout_ms: r.u32(
             "producers.request_timeout_ms",
             30_000,
             100..=3_600_000,
             "milliseconds until a request without response ends its connection",
-        )? as u32,
-        delivery_timeout_ms: r.int("producers.delivery_timeout_ms", 120_000, 100..=3_600_000, "milliseconds until a batch is given up")?
-            as u32,
+        )?,
+        delivery_timeout_ms: r.u32("producers.delivery_timeout_ms", 120_000, 100..=3_600_000, "milliseconds until a batch is given up")?,
         buffer_bytes: r.int("producers.buffer_bytes", 32 << 20, 1 << 10..=1 << 32, "most bytes of records that wait in one producer")?
             as u64,
     };
@@ -312,51 +303,46 @@ fn key_distribution(r: &mut Reader, is_keyed: bool) -> Result<KeyDistribution, S
 
 fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
     let key = |k: &str| format!("consumers.{name}.{k}");
-    let assignment = r.choice(&key("assignment"), "manual", &["manual", "group", "share"], "how partitions are assigned")?;
+    let assignment = r.variant(&key("assignment"), "manual", "how partitions are assigned")?;
     let start = r.choice(&key("from"), "end", &["start", "end"], "start offset")?;
-    let protocol =
-        r.choice(&key("protocol"), "classic", &["classic", "consumer"], "group: `group.protocol`; `consumer` is that of KIP-848")?;
+    let protocol = r.variant(&key("protocol"), "classic", "group: `group.protocol`; `consumer` is that of KIP-848")?;
     let isolation = r.choice(&key("isolation"), "read_uncommitted", &["read_uncommitted", "read_committed"], "`isolation.level`")?;
     let c = Consumers {
         name: name.to_string(),
-        copies: r.int(&key("copies"), 1, 1..=10_000, "number of independent sets of consumers, each of which reads everything")? as u32,
-        members: r.int(&key("members"), 1, 1..=10_000, "consumers (group members) of a set, which share the partitions")? as u32,
-        threads: r.int(&key("threads"), 1, 1..=256, "manual: load threads of a set, at most `members` and `generator.threads`")? as u32,
-        assignment: match &assignment[..] {
-            "group" => Assignment::Group,
-            "share" => Assignment::Share,
-            _ => Assignment::Manual,
-        },
-        protocol: if protocol == "consumer" { GroupProtocol::Consumer } else { GroupProtocol::Classic },
+        copies: r.u32(&key("copies"), 1, 1..=10_000, "number of independent sets of consumers, each of which reads everything")?,
+        members: r.u32(&key("members"), 1, 1..=10_000, "consumers (group members) of a set, which share the partitions")?,
+        threads: r.u32(&key("threads"), 1, 1..=256, "manual: load threads of a set, at most `members` and `generator.threads`")?,
+        assignment,
+        protocol,
         read_committed: isolation == "read_committed",
         per_topic: r.flag(&key("per_topic"), false, "group: each topic has a group of its own, with `members` consumers")?,
-        commit_ms: r.int(
+        commit_ms: r.u32(
             &key("commit_ms"),
             1_000,
             0..=3_600_000,
             "group: milliseconds between commits; 0: after each fetch with records",
-        )? as u32,
+        )?,
         from_start: start == "start",
-        start_at_s: r.int(
+        start_at_s: r.u32(
             &key("start_at_s"),
             0,
             0..=604_800,
             "when they begin, seconds after the start of the measured phase; 0: before the load",
-        )? as u32,
-        min_bytes: r.int(&key("min_bytes"), 1, 0..=1 << 30, "`fetch.min.bytes`")? as u32,
-        max_wait_ms: r.int(&key("max_wait_ms"), 500, 0..=600_000, "`fetch.max.wait.ms`")? as u32,
-        max_bytes: r.int(&key("max_bytes"), 50 << 20, 1_024..=256 << 20, "`fetch.max.bytes`")? as u32,
-        partition_max_bytes: r.int(&key("partition_max_bytes"), 1 << 20, 1_024..=256 << 20, "`max.partition.fetch.bytes`")? as u32,
+        )?,
+        min_bytes: r.u32(&key("min_bytes"), 1, 0..=1 << 30, "`fetch.min.bytes`")?,
+        max_wait_ms: r.u32(&key("max_wait_ms"), 500, 0..=600_000, "`fetch.max.wait.ms`")?,
+        max_bytes: r.u32(&key("max_bytes"), 50 << 20, 1_024..=256 << 20, "`fetch.max.bytes`")?,
+        partition_max_bytes: r.u32(&key("partition_max_bytes"), 1 << 20, 1_024..=256 << 20, "`max.partition.fetch.bytes`")?,
         sessions: r.flag(&key("sessions"), true, "fetch sessions (KIP-227)")?,
         latency: r.flag(&key("latency"), true, "measure end-to-end latency")?,
-        churn_ms: r.int(
+        churn_ms: r.u32(
             &key("churn_ms"),
             0,
             0..=3_600_000,
             "group: milliseconds after which a member leaves and the previous one returns; 0: never",
-        )? as u32,
-        session_timeout_ms: r.int(&key("session_timeout_ms"), 10_000, 6_000..=300_000, "group: `session.timeout.ms`")? as u32,
-        max_records: r.int(&key("max_records"), 500, 1..=1_000_000, "share: `max.poll.records`")? as u32,
+        )?,
+        session_timeout_ms: r.u32(&key("session_timeout_ms"), 10_000, 6_000..=300_000, "group: `session.timeout.ms`")?,
+        max_records: r.u32(&key("max_records"), 500, 1..=1_000_000, "share: `max.poll.records`")?,
         record_limit: r.flag(&key("record_limit"), false, "share: `share.acquire.mode=record_limit`")?,
     };
     if c.assignment == Assignment::Share && !c.from_start {
@@ -380,15 +366,15 @@ fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
 
 fn generator(r: &mut Reader) -> Result<Generator, String> {
     Ok(Generator {
-        threads: r.int("generator.threads", 1, 1..=256, "load threads")? as u32,
+        threads: r.u32("generator.threads", 1, 1..=256, "load threads")?,
         spin_us: r.int("generator.spin_us", 0, 0..=1_000_000, "microseconds of busy waiting before each record")? as u64,
         cpus: r.cpus("generator.cpus", "CPUs of the load threads, such as `1` or `2-3,6`; empty: any")?,
-        realtime: r.int(
+        realtime: r.u32(
             "generator.realtime",
             0,
             0..=99,
             "real-time priority (SCHED_FIFO) of the load threads that measure time; 0: none",
-        )? as u32,
+        )?,
         late_limit_us: r.float(
             "generator.late_limit_us",
             1_000.0,
@@ -396,11 +382,11 @@ fn generator(r: &mut Reader) -> Result<Generator, String> {
             "highest p99 of the load generator's lateness for a valid run, microseconds",
         )?,
         sent_share_min: r.float("generator.sent_share_min", 0.995, 0.0..=1.0, "smallest sent share of the schedule for a valid run")?,
-        dead_after_s: r.int(
+        dead_after_s: r.u32(
             "generator.dead_after_s",
             30,
             1..=3_600,
             "seconds without any response after which the target counts as dead",
-        )? as u32,
+        )?,
     })
 }

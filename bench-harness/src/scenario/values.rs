@@ -42,17 +42,12 @@ pub(super) fn read(r: &mut Reader) -> Result<Values, String> {
     let bytes =
         r.int(BYTES, 1024, VALUE_BYTES_MIN as i64..=VALUE_BYTES_MAX as i64, "bytes of each value, delivery header included")? as usize;
     let mix = r.text(MIX, "", "sizes with their weights instead, such as `100:90, 4KiB:9, 1MB:1`")?;
-    let filler = r.choice("producers.filler", "random", &["random", "text", "zeros"], "content of the values after the delivery header")?;
+    let filler = r.variant("producers.filler", "random", "content of the values after the delivery header")?;
     let share = r.float(SHARE, 1.0, 0.0..=1.0, "share of each value that is `filler`; the rest is zeros")?;
     let different =
         r.int(POOL, 0, 0..=POOL_VALUES_MAX as i64, "different values of each size; 0: enough that a batch repeats none")? as usize;
     let file = r.path(FILE, "a file that is the value instead, or a folder of such files; the delivery header replaces 32 bytes")?;
     let by_lines = r.flag(LINES, false, "each line of these files is a value")?;
-    let filler = match filler.as_str() {
-        "text" => Filler::Text,
-        "zeros" => Filler::Zeros,
-        _ => Filler::Random,
-    };
     let pool = if let Some(path) = file {
         let mut others = [BYTES, MIX, SHARE, POOL, "producers.filler"].into_iter();
         if let Some(key) = others.find(|key| r.given().any(|given| given == *key)) {

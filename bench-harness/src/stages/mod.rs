@@ -29,7 +29,6 @@ pub struct StageReport {
     /// Increases of the server's counters.
     pub counters: BTreeMap<String, f64>,
     /// No task held its shard for longer, seconds.
-    #[serde(default)]
     pub longest_pause_s: Option<f64>,
     /// The pauses of 1 ms or more.
     #[serde(default)]

@@ -55,11 +55,6 @@ impl Recorder {
         self.range = (self.range.0.min(ns), self.range.1.max(ns));
     }
 
-    /// Number of samples.
-    pub fn count(&self) -> u64 {
-        self.count
-    }
-
     /// Returns the recorded data and starts again; `None` if there is none.
     pub fn take(&mut self) -> Option<Latency> {
         if self.count == 0 {

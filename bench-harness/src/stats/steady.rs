@@ -3,16 +3,11 @@
 /// Seconds in the window.
 pub const SECONDS: usize = 10;
 
-/// Slope of `values` over their index with half the width of its 95 % confidence interval; `None` below three values.
-pub(crate) fn slope(values: &[f64]) -> Option<(f64, f64)> {
-    let points: Vec<(f64, f64)> = values.iter().enumerate().map(|(index, value)| (index as f64, *value)).collect();
-    crate::stats::slope(&points)
-}
-
 /// Whether the series is steady: the interval of its slope contains 0, or the drift over the window is below 1 % of the mean.
 pub fn is_steady(values: &[f64]) -> bool {
     let Some(window) = values.len().checked_sub(SECONDS).map(|from| &values[from..]) else { return false };
-    let Some((slope, half)) = slope(window) else { return false };
+    let points: Vec<(f64, f64)> = window.iter().enumerate().map(|(index, value)| (index as f64, *value)).collect();
+    let Some((slope, half)) = super::slope(&points) else { return false };
     let mean = window.iter().sum::<f64>() / SECONDS as f64;
     slope.abs() <= half || slope.abs() * SECONDS as f64 <= 0.01 * mean.abs()
 }
@@ -31,7 +26,8 @@ mod tests {
         assert!(!is_steady(&falling));
         assert!(is_steady(&[5.0; 10]), "a constant");
         assert!(!is_steady(&noise[..9]), "too short to tell");
-        let (slope, half) = slope(&(0..10).map(|i| 2.0 * f64::from(i)).collect::<Vec<_>>()).expect("ten values");
+        let (slope, half) =
+            crate::stats::slope(&(0..10).map(|i| (f64::from(i), 2.0 * f64::from(i))).collect::<Vec<_>>()).expect("ten values");
         assert!((slope - 2.0).abs() < 1e-9 && half < 1e-9);
     }
 }

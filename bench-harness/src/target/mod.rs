@@ -11,7 +11,7 @@ use crate::client::stream::Tls;
 use crate::error::BenchError;
 
 /// A server under test. The engine calls `start`, `stop` and `kill` only for scenarios that need them (`restart`, `start_up`,
-/// `drop_caches`).
+/// `drop_caches`). The defaults are those of a server that runs already.
 pub trait Target {
     /// Name for reports, such as `coreline` or `127.0.0.1:9092`.
     fn name(&self) -> String;
@@ -35,7 +35,9 @@ pub trait Target {
     }
 
     /// Process id of a server that this program has started.
-    fn pid(&self) -> Option<u32>;
+    fn pid(&self) -> Option<u32> {
+        None
+    }
 
     /// How it exited, if it did so unexpectedly since the last call; `None` while it runs and for an address.
     fn unasked_end(&mut self) -> Option<String> {
@@ -58,30 +60,34 @@ pub trait Target {
     }
 
     /// Starts the server with its present data. Returns when the process exists; the server may not be ready yet.
-    fn start(&mut self) -> Result<(), BenchError>;
+    fn start(&mut self) -> Result<(), BenchError> {
+        refuse(self.bootstrap(), "start")
+    }
 
     /// Stops it with SIGTERM and waits for its exit.
-    fn stop(&mut self) -> Result<(), BenchError>;
+    fn stop(&mut self) -> Result<(), BenchError> {
+        refuse(self.bootstrap(), "stop")
+    }
 
     /// Kills it with SIGKILL and waits for its exit.
-    fn kill(&mut self) -> Result<(), BenchError>;
+    fn kill(&mut self) -> Result<(), BenchError> {
+        refuse(self.bootstrap(), "kill")
+    }
 
     /// Stops it and deletes its data. Only for callers that own the target.
-    fn wipe(&mut self) -> Result<(), BenchError>;
+    fn wipe(&mut self) -> Result<(), BenchError> {
+        refuse(self.bootstrap(), "wipe")
+    }
+}
+
+fn refuse(address: String, what: &str) -> Result<(), BenchError> {
+    let advice = "choose a target that this program starts, such as coreline or kafka";
+    Err(BenchError::target(address, format!("cannot {what} a running server; {advice}")))
 }
 
 /// A running server at an address.
 #[derive(Clone, Debug)]
 pub struct Address(pub String);
-
-impl Address {
-    fn refuse(&self, what: &str) -> BenchError {
-        BenchError::target(
-            &self.0,
-            format!("cannot {what} a running server; choose a target that this program starts, such as coreline or kafka"),
-        )
-    }
-}
 
 impl Target for Address {
     fn name(&self) -> String {
@@ -90,25 +96,5 @@ impl Target for Address {
 
     fn bootstrap(&self) -> String {
         self.0.clone()
-    }
-
-    fn pid(&self) -> Option<u32> {
-        None
-    }
-
-    fn start(&mut self) -> Result<(), BenchError> {
-        Err(self.refuse("start"))
-    }
-
-    fn stop(&mut self) -> Result<(), BenchError> {
-        Err(self.refuse("stop"))
-    }
-
-    fn kill(&mut self) -> Result<(), BenchError> {
-        Err(self.refuse("kill"))
-    }
-
-    fn wipe(&mut self) -> Result<(), BenchError> {
-        Err(self.refuse("wipe"))
     }
 }

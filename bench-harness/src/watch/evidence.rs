@@ -20,7 +20,8 @@ const QUICK_NS: u64 = 1_000_000_000;
 const UNSURE_S: u32 = 2;
 
 /// A cause that the watcher sees without the nodes' stages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum Cause {
     NodeDown,
     Own(Obstacle),
@@ -33,12 +34,8 @@ pub(super) enum Cause {
 impl Cause {
     pub(super) fn word(self) -> &'static str {
         match self {
-            Cause::NodeDown => "node_down",
-            Cause::Own(obstacle) => obstacle.word(),
-            Cause::Unreachable => "unreachable",
-            Cause::TopicDeleted => "topic_deleted",
-            Cause::Loss => "loss",
-            Cause::Errors => "errors",
+            Cause::Own(obstacle) => obstacle.into(),
+            cause => cause.into(),
         }
     }
 }

@@ -70,11 +70,11 @@ fn text(ledger: &Ledger) -> String {
         "node_spared",
         "gauge",
         help,
-        nodes().filter_map(|(node, totals)| Some((format!("{node},{}", label("why", totals.spare?.word())), 1))),
+        nodes().filter_map(|(node, totals)| Some((format!("{node},{}", label("why", totals.spare?)), 1))),
     );
     let obstacles = ledger.obstacles.iter().map(|(obstacle, node)| {
         let node = node.map_or(String::new(), |node| format!(",{}", label("node", node)));
-        (label("cause", obstacle.word()) + &node, 1)
+        (label("cause", obstacle) + &node, 1)
     });
     out.family("obstacle", "gauge", "1 for each error of the watcher's own, by cause: login, certificate, rights or name.", obstacles);
     let help = "Partitions of the watcher's topic that the node leads. Without one it gets no records.";

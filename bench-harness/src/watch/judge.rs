@@ -68,7 +68,7 @@ pub(super) fn yardstick(objective: &Objective, conclusion: &Conclusion) -> Yards
 
 /// The answer and its period.
 pub(super) fn head(conclusion: &Conclusion, began_unix_ms: i64, settings: &Settings) -> String {
-    format!("{} in the {} s from {}", conclusion.holds.words(), settings.period_s, utc(began_unix_ms, "%T"))
+    format!("{} in the {} s from {}", conclusion.holds, settings.period_s, utc(began_unix_ms, "%T"))
 }
 
 /// The measured values, and the reasons for the answer.

@@ -239,7 +239,7 @@ impl Keeper {
         // The server's own choice regards racks.
         let is_narrowed = (replication..layout.brokers.len()).contains(&takers.len());
         let placed = if is_narrowed { members::place(partitions, replication, takers, takers) } else { Vec::new() };
-        admin.create_placed(std::slice::from_ref(&self.settings.topic), partitions, replication as i16, &topic.config, &placed)?;
+        admin.create_topics(std::slice::from_ref(&self.settings.topic), partitions, replication as i16, &topic.config, &placed)?;
         log(&format!("created the topic {}", self.settings.topic));
         self.has_created = true;
         Ok(())

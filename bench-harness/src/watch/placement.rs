@@ -24,7 +24,8 @@ const LOOK_NS: u64 = 60 * SECOND;
 const EMPTYING_NS: u64 = 3_600 * SECOND;
 
 /// Why a node is left alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub(super) enum Spare {
     Drained,
     Sick,
@@ -32,14 +33,6 @@ pub(super) enum Spare {
 }
 
 impl Spare {
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Spare::Drained => "drained",
-            Spare::Sick => "sick",
-            Spare::Emptied => "emptied",
-        }
-    }
-
     pub(super) fn words(self) -> &'static str {
         match self {
             Spare::Drained => "drained, cordoned or being decommissioned",

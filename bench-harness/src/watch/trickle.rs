@@ -1,6 +1,5 @@
 //! `Trickle`: the load thread of `watch`, with one producer and one reader of its topic. Dropping it ends the thread.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,17 +39,12 @@ impl Trickle {
         let shared = Arc::new(Shared::new(start_ns, topology));
         shared.start_at(start_ns);
         let readers = vec![(0, 0, 0, starts.clone(), starts)];
-        let job = Job { producers: vec![(0, (-1, -1))], readers, coordinators: BTreeMap::new(), idle: 0, cpu: None };
+        let job = Job { producers: vec![(0, (-1, -1))], readers, ..Job::default() };
         let (sender, parts) = channel();
         let worker = Worker::new(Arc::new(plan), Arc::clone(&shared), job, sender);
         let thread = worker.and_then(|worker| std::thread::Builder::new().name("load".to_owned()).spawn(move || worker.run()));
-        Ok(Trickle {
-            shared,
-            parts,
-            thread: Some(thread.map_err(|error| BenchError::host("starting the load thread", error))?),
-            first_s,
-            acked: 0,
-        })
+        let thread = thread.map_err(|error| BenchError::host("starting the load thread", error))?;
+        Ok(Trickle { shared, parts, thread: Some(thread), first_s, acked: 0 })
     }
 
     pub(super) fn follow(&self, topology: Topology) {

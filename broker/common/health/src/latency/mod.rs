@@ -20,7 +20,7 @@ mod standstill;
 mod tests;
 mod verdict;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub use bands::{Percentiles, Stack, StageShare};
 pub use notes::{HeldBack, older_nodes};
@@ -30,7 +30,7 @@ pub use standstill::StandstillRow;
 pub use verdict::{Cause, Verdict};
 
 /// The samples of a cluster.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Samples {
     /// The nodes that have answered.
     pub nodes: Vec<NodeSamples>,
@@ -46,7 +46,7 @@ impl Samples {
 }
 
 /// A node without samples.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Missing {
     /// Its id.
     pub node: i32,
