@@ -299,6 +299,11 @@ impl Store {
         numbers.into_iter().map(|number| Ok((number, self.read(number)?))).collect()
     }
 
+    /// One of them.
+    pub(crate) fn find(&self, number: u64) -> Result<Option<Journal>, StoreError> {
+        Ok(self.load()?.into_iter().find(|(own, _)| *own == number).map(|(_, journal)| journal))
+    }
+
     fn path(&self, number: u64) -> PathBuf {
         self.dir.join(format!("{number:06}.journal"))
     }

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
 
@@ -96,25 +96,6 @@ impl<'a> Service<'a> {
     }
 }
 
-/// Why files were not written.
-#[derive(Debug, thiserror::Error)]
-pub enum PersistError {
-    /// An I/O error.
-    #[error("{path}: {source}")]
-    Io {
-        /// Which file.
-        path: PathBuf,
-        /// The error.
-        source: io::Error,
-    },
-    /// A file that `persist` did not write.
-    #[error("{path} was not written by coreline-tune (its first line is not {MARK:?}): move it away first. Nothing was written")]
-    Foreign {
-        /// Which file.
-        path: PathBuf,
-    },
-}
-
 /// Creates the files for a profile on this host; `in_force` are the entries of active batches, oldest first. Pure.
 pub fn make(facts: &Facts, in_force: &[Entry], profile: &Profile, stamp: &Stamp, service: &Service<'_>) -> Made {
     let cpus = service.cpus.and_then(cpu_list).map(BTreeSet::from_iter);
@@ -169,7 +150,7 @@ fn head(facts: &Facts, profile: &Profile, stamp: &Stamp) -> String {
         clean(&stamp.who),
         date(stamp.at_unix_ms),
         clean(facts.snapshot.get("/proc/sys/kernel/hostname").unwrap_or("this host")),
-        facts.platform.kind.name(),
+        facts.platform.kind,
     )
 }
 
@@ -288,17 +269,18 @@ fn irqbalance_variables(facts: &Facts, mut drivers: BTreeSet<String>) -> String 
 }
 
 /// Writes the files below `out`; checks all of them before it touches one.
-pub fn write(out: &str, files: &[OutFile]) -> Result<Vec<String>, PersistError> {
+pub fn write(out: &str, files: &[OutFile]) -> Result<Vec<String>, String> {
     for file in files {
         let path = Path::new(out).join(file.path);
         if path.symlink_metadata().is_ok() && !is_ours(&path) {
-            return Err(PersistError::Foreign { path });
+            let advice = "move it away first. Nothing was written";
+            return Err(format!("{} was not written by coreline-tune (its first line is not {MARK:?}): {advice}", path.display()));
         }
     }
     let mut written = Vec::new();
     for file in files {
         let path = Path::new(out).join(file.path);
-        write_one(&path, &file.text).map_err(|source| PersistError::Io { path: path.clone(), source })?;
+        write_one(&path, &file.text).map_err(|error| format!("{}: {error}", path.display()))?;
         written.push(path.display().to_string());
     }
     Ok(written)
@@ -320,15 +302,15 @@ fn is_ours(path: &Path) -> bool {
 }
 
 /// Removes the files of `persist` below `out` and returns their paths.
-pub fn remove(out: &str) -> Result<Vec<String>, PersistError> {
+pub fn remove(out: &str) -> Result<Vec<String>, String> {
     remove_others(out, &[])
 }
 
 /// Removes the files of an earlier `persist` below `out` that are not among `files`, and returns their paths.
-pub fn remove_others(out: &str, files: &[OutFile]) -> Result<Vec<String>, PersistError> {
+pub fn remove_others(out: &str, files: &[OutFile]) -> Result<Vec<String>, String> {
     let mut removed = Vec::new();
     for path in present(out).into_iter().filter(|path| !files.iter().any(|file| Path::new(path).ends_with(file.path))) {
-        std::fs::remove_file(&path).map_err(|source| PersistError::Io { path: PathBuf::from(&path), source })?;
+        std::fs::remove_file(&path).map_err(|error| format!("{path}: {error}"))?;
         removed.push(path);
     }
     Ok(removed)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::facts::Facts;
-use crate::knob::{self, Class, Knob, Look};
+use crate::knob::{self, Class, Knob, Look, Write};
 use crate::layout::{Layout, Left, Mode};
 use crate::profile::Profile;
 use crate::value::{Format, list_of};
@@ -144,17 +144,7 @@ fn kept_neighbours(facts: &Facts, profile: &Profile, steps: &[Step]) -> Vec<Step
         let wished = knob::ALL.iter().filter(|k| profile.wishes.contains_key(k.id));
         let Some((knob, write)) = wished.filter_map(|k| Some((k, k.write_for(path)?))).next() else { continue };
         let Some(now) = facts.snapshot.get(path).map(|t| write.format.normal(t)) else { continue };
-        kept.push(Step {
-            knob: knob.id.to_owned(),
-            path: path.clone(),
-            old: now.clone(),
-            new: now,
-            format: write.format,
-            raise_only: write.raise_only,
-            rank: write.rank,
-            resets: Vec::new(),
-            not_writable: write.not_writable.map(str::to_owned),
-        });
+        kept.push(Step::of(knob, write, path, now.clone(), now));
     }
     kept
 }
@@ -168,17 +158,17 @@ fn step(facts: &Facts, knob: &Knob, path: &str, new: String) -> Option<Step> {
         return None;
     }
     let dir = path.rsplit_once('/').map_or("", |(dir, _)| dir);
-    Some(Step {
-        knob: knob.id.to_owned(),
-        path: path.to_owned(),
-        old,
-        new: write.format.normal(&new),
-        format: write.format,
-        raise_only: write.raise_only,
-        rank: write.rank,
-        resets: write.resets.iter().map(|name| format!("{dir}/{name}")).collect(),
-        not_writable: write.not_writable.map(str::to_owned),
-    })
+    let resets = write.resets.iter().map(|name| format!("{dir}/{name}")).collect();
+    Some(Step { resets, ..Step::of(knob, write, path, old, write.format.normal(&new)) })
+}
+
+impl Step {
+    /// One that resets no neighbour.
+    fn of(knob: &Knob, write: &Write, path: &str, old: String, new: String) -> Step {
+        let Write { format, raise_only, rank, .. } = *write;
+        let not_writable = write.not_writable.map(str::to_owned);
+        Step { knob: knob.id.to_owned(), path: path.to_owned(), old, new, format, raise_only, rank, resets: Vec::new(), not_writable }
+    }
 }
 
 /// True if any number of `new` is below the one of `old`; other words are never lower.

@@ -33,30 +33,22 @@ pub(crate) const READS: &[&str] = &[
 ];
 
 /// The kind of host, which decides which knobs apply.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     /// The kernel runs on the hardware.
     #[default]
+    #[strum(to_string = "bare metal")]
     BareMetal,
     /// The kernel runs on a hypervisor.
+    #[strum(to_string = "virtual machine")]
     VirtualMachine,
     /// This process runs in a container; the settings are those of the host.
+    #[strum(to_string = "container")]
     Container,
     /// Windows Subsystem for Linux.
+    #[strum(to_string = "WSL")]
     Wsl,
-}
-
-impl Kind {
-    /// For people.
-    pub fn name(self) -> &'static str {
-        match self {
-            Kind::BareMetal => "bare metal",
-            Kind::VirtualMachine => "virtual machine",
-            Kind::Container => "container",
-            Kind::Wsl => "WSL",
-        }
-    }
 }
 
 /// The kind of host with the evidence.

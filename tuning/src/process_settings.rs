@@ -14,22 +14,15 @@ use crate::sysfs::{Root, bracketed};
 #[derive(Debug)]
 pub struct DmaLatency {
     _file: File,
-    latency_us: i32,
 }
 
 impl DmaLatency {
     /// Holds `/dev/cpu_dma_latency` at `latency_us` microseconds; 0 disables idle states. Needs write permission on the device.
     pub fn hold(root: &Root, latency_us: u16) -> io::Result<DmaLatency> {
         let mut file = OpenOptions::new().write(true).open(root.path("/dev/cpu_dma_latency"))?;
-        let latency_us = i32::from(latency_us);
         // The kernel expects four bytes in native byte order and drops the limit when the file is closed.
-        file.write_all(&latency_us.to_ne_bytes())?;
-        Ok(DmaLatency { _file: file, latency_us })
-    }
-
-    /// The limit in microseconds.
-    pub fn latency_us(&self) -> i32 {
-        self.latency_us
+        file.write_all(&i32::from(latency_us).to_ne_bytes())?;
+        Ok(DmaLatency { _file: file })
     }
 }
 
@@ -83,8 +76,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         std::fs::create_dir(dir.path().join("dev")).expect("create");
         std::fs::write(dir.path().join("dev/cpu_dma_latency"), []).expect("write");
-        let hold = DmaLatency::hold(&Root::at(dir.path()), 10).expect("holds");
-        assert_eq!(hold.latency_us(), 10);
+        let _hold = DmaLatency::hold(&Root::at(dir.path()), 10).expect("holds");
         assert_eq!(std::fs::read(dir.path().join("dev/cpu_dma_latency")).expect("reads"), 10_i32.to_ne_bytes());
         assert!(DmaLatency::hold(&Root::at("/no/such/root"), 10).is_err());
     }

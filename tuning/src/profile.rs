@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use crate::knob::{self, Class, Knob};
 use crate::text_file;
-use crate::value::Value;
+use crate::value::{Value, nearest};
 
 /// The built-in profiles: name and text.
 pub const BUILT_IN: &[(&str, &str)] = &[
@@ -32,69 +32,12 @@ const FILE_BYTES_MAX: usize = 64 * 1024;
 
 /// Why a profile cannot be used.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum ProfileError {
-    /// Neither built in nor a file.
-    #[error("unknown profile {name:?}: use {}, or the path of a .toml file", names())]
-    Unknown {
-        /// As asked.
-        name: String,
-    },
-    /// Cannot be read.
-    #[error("profile {path}: {why}")]
-    Unreadable {
-        /// Its path.
-        path: String,
-        /// The error of the system.
-        why: String,
-    },
-    /// Not TOML, or not of this form.
-    #[error("profile {name}: {why}")]
-    Malformed {
-        /// Its name.
-        name: String,
-        /// The error of the parser, with the line.
-        why: String,
-    },
-    /// A knob that does not exist.
-    #[error("{}unknown knob {id:?}{}; `coreline-tune explain` lists all", of(.profile), did_you_mean(.nearest))]
-    UnknownKnob {
-        /// The profile; empty for the command line.
-        profile: String,
-        /// As written.
-        id: String,
-        /// A similar name, if there is one.
-        nearest: Option<&'static str>,
-    },
-    /// A value that the knob does not accept.
-    #[error("{}knob {id} {why}", of(.profile))]
-    BadValue {
-        /// The profile; empty for the command line.
-        profile: String,
-        /// The knob.
-        id: String,
-        /// What it accepts.
-        why: String,
-    },
-    /// A knob that is never written, or not by a profile.
-    #[error("{}knob {id} is of class {class}: {why}", of(.profile))]
-    NotSettable {
-        /// The profile; empty for the command line.
-        profile: String,
-        /// The knob.
-        id: String,
-        /// Its class.
-        class: &'static str,
-        /// Why not.
-        why: &'static str,
-    },
-}
+#[error("{0}")]
+pub struct ProfileError(String);
 
-fn names() -> String {
-    BUILT_IN.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
-}
-
-fn of(profile: &str) -> String {
-    if profile.is_empty() { String::new() } else { format!("profile {profile}: ") }
+/// `profile` is empty for the command line.
+fn refusal(profile: &str, why: impl std::fmt::Display) -> ProfileError {
+    ProfileError(if profile.is_empty() { why.to_string() } else { format!("profile {profile}: {why}") })
 }
 
 #[derive(Deserialize)]
@@ -153,27 +96,26 @@ impl Profile {
         let path = Path::new(name);
         let is_toml = path.extension().is_some_and(|e| e.eq_ignore_ascii_case("toml"));
         if !name.contains('/') && !is_toml && !path.exists() {
-            return Err(ProfileError::Unknown { name: name.to_owned() });
+            let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
+            return Err(ProfileError(format!("unknown profile {name:?}: use {}, or the path of a .toml file", names.join(", "))));
         }
-        let unreadable = |why: String| ProfileError::Unreadable { path: name.to_owned(), why };
         if std::fs::metadata(path).is_ok_and(|meta| !meta.is_file() && !meta.is_dir()) {
             // Reading a pipe could block forever.
-            return Err(unreadable("not a regular file".to_owned()));
+            return Err(refusal(name, "not a regular file"));
         }
-        let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| unreadable(error.to_string()))?;
+        let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| refusal(name, error))?;
         Profile::parse(name, &text)
     }
 
     /// Reads the TOML form.
     pub fn parse(source: &str, text: &str) -> Result<Profile, ProfileError> {
-        let file: File = toml::from_str(text)
-            .map_err(|e| ProfileError::Malformed { name: source.to_owned(), why: e.to_string().replace('\n', " ").trim().to_owned() })?;
+        let file: File = toml::from_str(text).map_err(|e| refusal(source, e.to_string().replace('\n', " ").trim()))?;
         let mut wishes = automatic();
         for (id, value) in &file.set {
             let knob = known(source, id)?;
             if knob.class >= Class::Check {
                 let why = "a profile can only set knobs of class auto and opt-in";
-                return Err(ProfileError::NotSettable { profile: source.to_owned(), id: id.clone(), class: knob.class.name(), why });
+                return Err(refusal(source, format!("knob {id} is of class {}: {why}", knob.class)));
             }
             let text = match value {
                 toml::Value::Boolean(false) => {
@@ -183,13 +125,9 @@ impl Profile {
                 toml::Value::Boolean(true) => "true".to_owned(),
                 toml::Value::Integer(n) => n.to_string(),
                 toml::Value::String(s) => s.clone(),
-                other => {
-                    let why = format!("takes a number, a word, true or false, not {other}");
-                    return Err(ProfileError::BadValue { profile: source.to_owned(), id: id.clone(), why });
-                }
+                other => return Err(refusal(source, format!("knob {id} takes a number, a word, true or false, not {other}"))),
             };
-            let accepted = knob.param.accept(&text);
-            let wish = accepted.map_err(|why| ProfileError::BadValue { profile: source.to_owned(), id: id.clone(), why })?;
+            let wish = knob.param.accept(&text).map_err(|why| refusal(source, format!("knob {id} {why}")))?;
             wishes.insert(knob.id, wish);
         }
         Ok(Profile { name: file.name, about: file.about, wishes, unit: file.unit })
@@ -199,14 +137,14 @@ impl Profile {
     pub fn add(&mut self, argument: &str) -> Result<(), ProfileError> {
         let (id, text) = argument.split_once('=').unwrap_or((argument, "true"));
         let knob = known("", id)?;
-        let refuse = |why| Err(ProfileError::NotSettable { profile: String::new(), id: id.to_owned(), class: knob.class.name(), why });
+        let refuse = |why| Err(ProfileError(format!("knob {id} is of class {}: {why}", knob.class)));
         if knob.class == Class::Never {
             return refuse("it is never written; see `coreline-tune explain`");
         }
         if knob.writes.is_empty() {
             return refuse("there is nothing to write; `coreline-tune explain` shows what to do by hand");
         }
-        let wish = knob.param.accept(text).map_err(|why| ProfileError::BadValue { profile: String::new(), id: id.to_owned(), why })?;
+        let wish = knob.param.accept(text).map_err(|why| ProfileError(format!("knob {id} {why}")))?;
         self.wishes.insert(knob.id, wish);
         Ok(())
     }
@@ -219,13 +157,12 @@ impl Profile {
     }
 }
 
-fn did_you_mean(nearest: &Option<&str>) -> String {
-    nearest.map(|known| format!(" (did you mean {known:?}?)")).unwrap_or_default()
-}
-
 /// A knob by name, or the error that names it.
 pub fn known(profile: &str, id: &str) -> Result<&'static Knob, ProfileError> {
-    knob::find(id).ok_or_else(|| ProfileError::UnknownKnob { profile: profile.to_owned(), id: id.to_owned(), nearest: knob::nearest(id) })
+    knob::find(id).ok_or_else(|| {
+        let nearest = knob::nearest(id).map(|known| format!(" (did you mean {known:?}?)"));
+        refusal(profile, format!("unknown knob {id:?}{}; `coreline-tune explain` lists all", nearest.unwrap_or_default()))
+    })
 }
 
 fn automatic() -> BTreeMap<&'static str, Value> {

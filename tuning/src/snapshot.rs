@@ -47,11 +47,7 @@ pub struct BadRecording {
 
 impl Snapshot {
     /// Reads everything that fits one of `patterns` below `root`. Patterns with `*`, whose cost grows with the host, end at `deadline`.
-    pub fn read<'a>(root: &Root, patterns: impl IntoIterator<Item = &'a str>, deadline: Instant) -> Snapshot {
-        Snapshot::read_until(root, patterns, Some(deadline))
-    }
-
-    /// The same; without a deadline it takes as long as the kernel does.
+    /// Without a deadline it takes as long as the kernel does.
     pub(crate) fn read_until<'a>(root: &Root, patterns: impl IntoIterator<Item = &'a str>, deadline: Option<Instant>) -> Snapshot {
         let mut snapshot = Snapshot::default();
         let mut listings = BTreeMap::new();
@@ -300,7 +296,7 @@ mod tests {
         let seen: Vec<_> = snapshot.iter().map(|(p, e)| (p, e.text.as_str())).collect();
         assert_eq!(seen, [("/sys/cpu0/on", "1"), ("/sys/cpu1/on", "0"), ("/sys/cpufreq?", "present"), ("/sys/driver@", "virtio_net")]);
         assert_eq!(snapshot.matching("/sys/cpu*/on").count(), 2);
-        let late = Snapshot::read(&root, patterns, Instant::now());
+        let late = Snapshot::read_until(&root, patterns, Some(Instant::now()));
         assert!(late.cut_short && late.get("/sys/cpu0/on").is_none() && late.exists("/sys/cpufreq"), "{late:?}");
     }
 }

@@ -116,13 +116,8 @@ fn prepare(plan: &Plan, tree: &mut impl Tree) -> Result<Vec<Entry>, ApplyError> 
     let mut steps: Vec<&Step> = plan.steps.iter().collect();
     steps.sort_by_key(|s| s.rank);
     for step in steps {
-        let unreadable = |e: io::Error| ApplyError {
-            knob: step.knob.clone(),
-            path: step.path.clone(),
-            why: format!("cannot be read: {e}"),
-            undone: Vec::new(),
-        };
-        let old = step.format.normal(&tree.read(&step.path).map_err(unreadable)?);
+        let unreadable = |why| ApplyError { knob: step.knob.clone(), path: step.path.clone(), why, undone: Vec::new() };
+        let old = step.format.normal(&tree.read(&step.path).map_err(|e| unreadable(format!("cannot be read: {e}")))?);
         let is_reset = plan.steps.iter().any(|other| other.resets.contains(&step.path));
         if (old == step.new && !is_reset) || (step.raise_only && is_lower(&step.new, &old)) {
             continue;

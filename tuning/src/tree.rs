@@ -1,6 +1,5 @@
-//! Reads and writes single settings of the kernel: those of the host, or a copy in memory for tests.
+//! Reads and writes single settings of the kernel. Tests have a `Tree` of their own.
 
-use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 
@@ -81,27 +80,6 @@ pub fn shown(path: &str) -> String {
     match path.strip_prefix("/@ethtool/") {
         Some(rest) => format!("ethtool {}", rest.replace('/', " ")),
         None => path.to_owned(),
-    }
-}
-
-/// A tree in memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MemoryTree {
-    /// Text by path.
-    pub settings: BTreeMap<String, String>,
-}
-
-impl Tree for MemoryTree {
-    fn read(&mut self, path: &str) -> io::Result<String> {
-        self.settings.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-
-    fn write(&mut self, path: &str, text: &str) -> io::Result<()> {
-        match self.settings.get_mut(path) {
-            Some(slot) => text.clone_into(slot),
-            None => return Err(io::ErrorKind::NotFound.into()),
-        }
-        Ok(())
     }
 }
 

@@ -47,16 +47,7 @@ impl Format {
 
 /// Groups of eight digits from the right, as the kernel reads masks of more than 32 CPUs.
 fn grouped(digits: &str) -> String {
-    let first = digits.len() % 8;
-    let mut groups: Vec<&str> = Vec::new();
-    if first > 0 {
-        groups.push(&digits[..first]);
-    }
-    let mut rest = &digits[first..];
-    while !rest.is_empty() {
-        groups.push(&rest[..8]);
-        rest = &rest[8..];
-    }
+    let groups: Vec<_> = digits.as_bytes().rchunks(8).rev().map(String::from_utf8_lossy).collect();
     groups.join(",")
 }
 

@@ -89,8 +89,7 @@ pub(super) fn apply(common: &Common, choice: &Choice, yes: bool, settle_s: Optio
 
 /// Undoes a batch after a signal.
 fn interrupted(common: &Common, store: &Store, number: u64, log: &mut FileLog) -> Failure {
-    let journals = store.load().unwrap_or_default();
-    let Some((_, journal)) = journals.into_iter().find(|(n, _)| *n == number) else {
+    let Ok(Some(journal)) = store.find(number) else {
         return Failure::Other(format!("interrupted, but journal {number} is missing: the settings stay as written"));
     };
     let undone = transaction::rollback(&journal, &mut common.tree(), log);
@@ -102,7 +101,7 @@ fn interrupted(common: &Common, store: &Store, number: u64, log: &mut FileLog) -
 
 /// Undoes a batch if another program has changed one of its settings.
 fn hold_on(common: &Common, store: &Store, number: u64, log: &mut FileLog, settle_s: u64) -> Result<(), Failure> {
-    let Some((_, journal)) = store.load()?.into_iter().find(|(n, _)| *n == number) else {
+    let Some(journal) = store.find(number)? else {
         return Err(Failure::Other(format!("journal {number} is missing")));
     };
     let mut tree = common.tree();
@@ -153,7 +152,7 @@ pub(super) fn rollback(common: &Common, last: bool, yes: bool) -> Result<Answer,
     let (mut text, mut batches, mut code) = (String::new(), Vec::new(), 0);
     for (number, _) in open {
         // Read again under the lock.
-        let Some((_, journal)) = store.load()?.into_iter().find(|(n, _)| *n == number) else { continue };
+        let Some(journal) = store.find(number)? else { continue };
         let undone = undo(common, &facts, &locked, number, &journal)?;
         for u in &undone {
             code = code.max(match u.outcome {
@@ -182,7 +181,7 @@ fn undo(common: &Common, facts: &Facts, locked: &Locked<'_>, number: u64, journa
 
 pub(super) fn persist(common: &Common, choice: &Choice, out: Option<&str>, remove: bool) -> Result<Answer, Failure> {
     if remove && let Some(out) = out {
-        let removed = files::remove(out).map_err(|e| Failure::Other(e.to_string()))?;
+        let removed = files::remove(out).map_err(Failure::Other)?;
         let text = removed.iter().map(|p| format!("removed {p}\n")).collect();
         return Ok(Answer { code: 0, text, json: json!({ "removed": removed }) });
     }
@@ -214,8 +213,8 @@ pub(super) fn persist(common: &Common, choice: &Choice, out: Option<&str>, remov
             Ok(Answer { code: 0, text: text + &review, json })
         }
         Some(out) => {
-            let written = files::write(out, &made.files).map_err(|e| Failure::Other(e.to_string()))?;
-            let removed = files::remove_others(out, &made.files).map_err(|e| Failure::Other(e.to_string()))?;
+            let written = files::write(out, &made.files).map_err(Failure::Other)?;
+            let removed = files::remove_others(out, &made.files).map_err(Failure::Other)?;
             let mut text: String = written.iter().map(|p| format!("wrote {p}\n")).collect();
             text.extend(removed.iter().map(|p| format!("removed {p}\n")));
             let was_told = removed.iter().any(|path| path.ends_with(files::IRQBALANCE));

@@ -16,7 +16,7 @@ pub(super) fn explain(common: &Common, id: Option<&str>) -> Result<Answer, Failu
     let text = format!(
         "{id} ({}, class {})\n\n  now:      {}{}\n  effect:   {}\n  why:      {}\n  risk:     {}\n  undo:     {}\n  source:   {}\n  values:   {}\n  profiles: {}\n  measure:  {}\n  reads:    {}\n  writes:   {}\n",
         knob.group,
-        knob.class.name(),
+        knob.class,
         finding.current,
         if finding.wanted.is_empty() { String::new() } else { format!(" (recommended: {})", finding.wanted) },
         knob.effect,
@@ -63,7 +63,7 @@ fn list() -> Answer {
     for group in GROUPS {
         text += &format!("{group}\n");
         for knob in ALL.iter().filter(|k| k.group == *group) {
-            text += &format!("  {:<20} {:<7} {}\n", knob.id, knob.class.name(), knob.effect);
+            text += &format!("  {:<20} {:<7} {}\n", knob.id, knob.class, knob.effect);
         }
     }
     let knobs: Vec<Value> = ALL.iter().map(|k| document(k, Value::Null)).collect();

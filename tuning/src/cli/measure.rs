@@ -17,8 +17,8 @@ use crate::plan::{self, Plan};
 use crate::process_settings::DmaLatency;
 use crate::profile::{Profile, known};
 use crate::prove::bench::{Bench, Figure};
-use crate::prove::disk::{DiskFile, DiskProbe};
-use crate::prove::probe::{Distribution, LatencyProbe};
+use crate::prove::disk::DiskFile;
+use crate::prove::probe::{Distribution, Probe};
 use crate::prove::{self, Conclusion, Measure, Proof, ProveError, Subject, reach};
 use crate::transaction::{self, Outcome};
 use crate::tree::HostTree;
@@ -89,13 +89,8 @@ impl Arguments {
 
     fn measures(&self, kinds: &[ProbeKind], disk: &Rc<RefCell<DiskFile>>) -> Vec<Box<dyn Measure>> {
         let time = self.time();
-        let mut measures: Vec<Box<dyn Measure>> = Vec::new();
-        for &kind in kinds {
-            measures.push(match kind {
-                ProbeKind::TimerJitter | ProbeKind::WakeUp | ProbeKind::Loopback => Box::new(LatencyProbe { kind, time }),
-                _ => Box::new(DiskProbe { kind, time, file: disk.clone() }),
-            });
-        }
+        let mut measures =
+            Vec::from_iter(kinds.iter().map(|&kind| Box::new(Probe { kind, time, disk: Rc::clone(disk) }) as Box<dyn Measure>));
         measures.extend(self.bench().map(|bench| Box::new(bench) as Box<dyn Measure>));
         measures
     }
@@ -129,10 +124,7 @@ impl Subject for Settings<'_> {
 
     fn off(&mut self) -> Result<(), String> {
         let Some((number, mut log)) = self.in_force.take() else { return Ok(()) };
-        let journals = self.common.store().load().map_err(|e| e.to_string())?;
-        let Some((_, journal)) = journals.into_iter().find(|(n, _)| *n == number) else {
-            return Err(format!("journal {number} is missing"));
-        };
+        let journal = self.common.store().find(number).map_err(|e| e.to_string())?.ok_or_else(|| format!("journal {number} is missing"))?;
         let undone = transaction::rollback(&journal, &mut self.tree, &mut log);
         match undone.iter().find(|u| !matches!(u.outcome, Outcome::Restored | Outcome::Unchanged)) {
             Some(u) => Err(format!("{}: {}", u.path, u.outcome.describe())),
@@ -271,12 +263,7 @@ fn baseline(arguments: &Arguments, disk: &Rc<RefCell<DiskFile>>) -> Result<Answe
         format!("{:<18} {:>8} {:>10} {:>10} {:>10} {:>10} {:>10}\n", "probe (us)", "samples", "p50", "p90", "p99", "p99.9", "max");
     let mut all = serde_json::Map::new();
     for kind in ALL_PROBES {
-        let measured = match kind {
-            ProbeKind::TimerJitter | ProbeKind::WakeUp | ProbeKind::Loopback => {
-                LatencyProbe { kind, time: arguments.time() }.distribution()
-            }
-            _ => disk.borrow_mut().distribution(kind, arguments.time()),
-        };
+        let measured = Probe { kind, time: arguments.time(), disk: Rc::clone(disk) }.distribution();
         let d: Distribution = measured.map_err(|e| Failure::Other(format!("probe {}: {e}", prove::name(kind))))?;
         let high = if d.samples < 1000 { "-".to_owned() } else { format!("{:.1}", d.p999) };
         let name = prove::name(kind);
@@ -321,8 +308,8 @@ pub(super) fn hold(common: &Common, latency_us: u16) -> Result<Answer, Failure> 
     let signals = stop::signals();
     signals.thread_block().map_err(|e| Failure::Other(format!("signals: {e}")))?;
     let held = DmaLatency::hold(&common.root(), latency_us);
-    let held = held.map_err(|e| Failure::Other(format!("/dev/cpu_dma_latency: {e}; root is required")))?;
+    let _held = held.map_err(|e| Failure::Other(format!("/dev/cpu_dma_latency: {e}; root is required")))?;
     let signal = signals.wait().map_err(|e| Failure::Other(format!("signals: {e}")))?;
-    let text = format!("held {} us until {signal}\n", held.latency_us());
-    Ok(Answer { code: 0, text, json: json!({ "latency_us": held.latency_us(), "ended_by": signal.as_str() }) })
+    let text = format!("held {latency_us} us until {signal}\n");
+    Ok(Answer { code: 0, text, json: json!({ "latency_us": latency_us, "ended_by": signal.as_str() }) })
 }

@@ -85,7 +85,7 @@ fn head(facts: &Facts) -> String {
     };
     format!(
         "{}{hypervisor}{}, kernel {}, {} CPUs, {} GiB, disks: {}, network: {}\n",
-        platform.kind.name(),
+        platform.kind,
         if platform.laptop { " (laptop)" } else { "" },
         facts.kernel_release.as_ref().unwrap_or(&unknown),
         facts.cpus().len(),

@@ -17,11 +17,10 @@ pub(super) const CLOCKSOURCE: Knob = Knob {
     effect: "each timestamp costs a system call of about a microsecond",
     why: "Some clock sources can be read without a system call. Any of them is fine: tsc is wrong for KVM guests and does not exist on ARM.",
     risk: "If the kernel has marked the TSC as unstable, it may differ between sockets.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel timekeeping.",
     probes: &[ProbeKind::TimerJitter, ProbeKind::Loopback],
     look: clocksource,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 const CLOCKSOURCE_PATH: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";

@@ -125,11 +125,10 @@ pub(super) const WORKQUEUE_CPUS: Knob = Knob {
     effect: "deferred kernel work (write-back, discards) runs on the CPUs of the shards",
     why: "If some CPUs are isolated for the broker, deferred work belongs on the others.",
     risk: "Slow write-back if the remaining CPUs are too few.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel workqueue documentation; tuned cpu-partitioning.",
     load: "a broker under load on the isolated CPUs",
     look: workqueue_cpus,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn workqueue_cpus(facts: &Facts, _: &Value) -> Look {

@@ -17,11 +17,10 @@ pub(super) const CPU_GOVERNOR: Knob = Knob {
     effect: "after a pause the first requests wait until the CPU frequency has risen again",
     why: "A broker is idle between bursts, and other governors lower the frequency in these pauses.",
     risk: "More power and heat; less battery life on a laptop.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel cpufreq; tuned.",
     probes: &[ProbeKind::TimerJitter, ProbeKind::WakeUp, ProbeKind::Loopback],
     look: cpu_governor,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn cpu_governor(facts: &Facts, _: &Value) -> Look {
@@ -83,11 +82,10 @@ pub(super) const CPU_ENERGY: Knob = Knob {
     effect: "the processor saves power at the cost of speed, whatever the governor says",
     why: "With hardware-managed frequencies the governor is only a hint; the processor follows these settings.",
     risk: "More power and heat.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel intel_pstate, amd-pstate, energy_perf_bias; tuned latency-performance.",
     probes: &[ProbeKind::TimerJitter, ProbeKind::WakeUp, ProbeKind::Loopback],
     look: cpu_energy,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn cpu_energy(facts: &Facts, _: &Value) -> Look {
@@ -162,11 +160,10 @@ pub(super) const CPU_RESUME_LATENCY: Knob = Knob {
     effect: "a CPU in a deep idle state needs 10 to 100 microseconds to wake up",
     why: "Like cpu_dma_latency, but for each CPU and without a process that holds it: for hosts where the broker uses only some CPUs.",
     risk: "More power when idle, also after the broker has stopped.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel PM QoS, Documentation/ABI/testing/sysfs-devices-power.",
     probes: &[ProbeKind::WakeUp, ProbeKind::TimerJitter, ProbeKind::Loopback],
     look: cpu_resume_latency,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn cpu_resume_latency(facts: &Facts, wish: &Value) -> Look {

@@ -22,11 +22,10 @@ pub(super) const DISK_SCHEDULER: Knob = Knob {
     effect: "an I/O scheduler adds CPU time and latency to each journal write",
     why: "Fast disks schedule requests themselves, and the broker writes large sequential pieces.",
     risk: "Less fairness between programs on a slow disk. The kernel also resets nr_requests and the write-back throttle; rollback restores both.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel blk-mq; perftune.",
     probes: &[ProbeKind::WriteFlush, ProbeKind::RandomDisk, ProbeKind::SequentialDisk],
     look: disk_scheduler,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn disk_scheduler(facts: &Facts, _: &Value) -> Look {
@@ -47,11 +46,10 @@ pub(super) const DISK_NOMERGES: Knob = Knob {
     effect: "the kernel compares each request with the queued ones",
     why: "The broker's requests are already large, so the comparison finds nothing.",
     risk: "Slows small sequential I/O of other programs.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel queue-sysfs; perftune.",
     probes: &[ProbeKind::WriteFlush, ProbeKind::RandomDisk, ProbeKind::SequentialDisk],
     look: disk_nomerges,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn disk_nomerges(facts: &Facts, _: &Value) -> Look {
@@ -69,11 +67,10 @@ pub(super) const DISK_NR_REQUESTS: Knob = Knob {
     effect: "with a short queue programs wait to submit requests; with a long one a flush waits for many writes",
     why: "The best value depends on the disk: measure both directions.",
     risk: "Higher tail latency with a longer queue.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel queue-sysfs.",
     load: "many concurrent disk requests",
     look: disk_nr_requests,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 /// Longest queue of a scheduler (`MAX_SCHED_RQ`).
@@ -103,11 +100,10 @@ pub(super) const DISK_READ_AHEAD: Knob = Knob {
     why: "Consumers that catch up read sequentially through the page cache; a longer read-ahead makes fewer and larger requests. \
           It is set on all disks, and on the RAID or mapped device of the data directory, because only that one counts for its files.",
     risk: "Programs with random reads read more than they need.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel queue-sysfs; tuned.",
     probes: &[ProbeKind::SequentialDisk],
     look: disk_read_ahead,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn disk_read_ahead(facts: &Facts, wish: &Value) -> Look {
@@ -145,11 +141,10 @@ pub(super) const DISK_RQ_AFFINITY: Knob = Knob {
     effect: "a request may complete on another CPU than the one of its shard",
     why: "With 2 a request completes on the CPU that submitted it, where the shard waits.",
     risk: "More interrupts between CPUs.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel queue-sysfs.",
     probes: &[ProbeKind::WriteFlush, ProbeKind::RandomDisk],
     look: disk_rq_affinity,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn disk_rq_affinity(facts: &Facts, _: &Value) -> Look {
@@ -191,11 +186,10 @@ pub(super) const DISK_WBT: Knob = Knob {
     effect: "the kernel delays writes to speed up reads",
     why: "0 disables it. The broker's direct writes gain nothing from it; it protects reads from other programs' writes.",
     risk: "Buffered writes of other programs slow reads down.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel queue-sysfs, block/blk-wbt.",
     load: "programs with many buffered writes",
     look: disk_wbt,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn disk_wbt(facts: &Facts, _: &Value) -> Look {

@@ -14,21 +14,24 @@ pub(super) const HUGE_PAGES: Knob = Knob {
     effect: "memory compaction for huge pages can stop a shard for milliseconds and uses more memory",
     why: "With `madvise` only programs that ask get huge pages; the broker asks for its buffers.",
     risk: "Programs that rely on `always` get no huge pages.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel transhuge.",
     load: "a program that allocates much memory",
     look: huge_pages,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn huge_pages(facts: &Facts, _: &Value) -> Look {
-    const PATH: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
-    match facts.huge_pages.as_deref() {
+    choose(facts, "/sys/kernel/mm/transparent_hugepage/enabled", "madvise")
+}
+
+/// A choice for which `never` will do too.
+fn choose(facts: &Facts, path: &str, wanted: &str) -> Look {
+    match facts.snapshot.choice(path) {
         None => Look::inapplicable("not supported by this kernel"),
-        Some(now @ ("madvise" | "never")) => Look::ok(now).wanting("madvise or never"),
+        Some(now) if now == wanted || now == "never" => Look::ok(now).wanting(format!("{wanted} or never")),
         Some(_) => {
-            let setting = Setting { path: PATH.to_owned(), wanted: "madvise".to_owned() };
-            Look::each(&facts.snapshot, Format::Choice, [("enabled".to_owned(), setting)], "not supported by this kernel")
+            let setting = Setting { path: path.to_owned(), wanted: wanted.to_owned() };
+            Look::each(&facts.snapshot, Format::Choice, [(last(path).to_owned(), setting)], "not supported by this kernel")
         }
     }
 }
@@ -43,23 +46,14 @@ pub(super) const HUGE_PAGES_DEFRAG: Knob = Knob {
     effect: "a page fault may take milliseconds while the kernel compacts memory for a huge page",
     why: "With `defer` a kernel thread compacts memory, and a page fault takes a small page if no huge one is free.",
     risk: "Programs get huge pages later.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel transhuge.",
     load: "a program that allocates much memory",
     look: huge_pages_defrag,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn huge_pages_defrag(facts: &Facts, _: &Value) -> Look {
-    const PATH: &str = "/sys/kernel/mm/transparent_hugepage/defrag";
-    match facts.snapshot.choice(PATH) {
-        None => Look::inapplicable("not supported by this kernel"),
-        Some(now @ ("defer" | "never")) => Look::ok(now).wanting("defer or never"),
-        Some(_) => {
-            let setting = Setting { path: PATH.to_owned(), wanted: "defer".to_owned() };
-            Look::each(&facts.snapshot, Format::Choice, [("defrag".to_owned(), setting)], "not supported by this kernel")
-        }
-    }
+    choose(facts, "/sys/kernel/mm/transparent_hugepage/defrag", "defer")
 }
 
 const DEFRAG: &str = "/sys/kernel/mm/transparent_hugepage/khugepaged/defrag";
@@ -75,11 +69,10 @@ pub(super) const HUGE_PAGES_COLLAPSE: Knob = Knob {
     effect: "a kernel thread blocks page faults of a shard while it combines small pages, and allocates pages that were never used",
     why: "max_ptes_none=0 keeps memory use from growing, defrag=0 keeps the thread from compacting memory.",
     risk: "Programs get huge pages later or only at the first access.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel transhuge (khugepaged/defrag, max_ptes_none).",
     load: "a program that uses much memory for minutes",
     look: huge_pages_collapse,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn huge_pages_collapse(facts: &Facts, _: &Value) -> Look {

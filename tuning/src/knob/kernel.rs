@@ -17,11 +17,10 @@ pub(super) const STAT_INTERVAL: Knob = Knob {
     effect: "a timer interrupts each shard once a second",
     why: "Fewer interruptions; the values in /proc/vmstat are up to ten seconds old.",
     risk: "Monitoring shows older memory statistics.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel vm sysctl; tuned realtime and cpu-partitioning.",
     load: "a broker under load for minutes, because the timer runs once a second",
     look: |facts, wish| Look::number(facts, STAT_INTERVAL_PATH, wish.number(), Direction::AtLeast),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 const NUMA_BALANCING_PATH: &str = "/proc/sys/kernel/numa_balancing";
@@ -37,11 +36,10 @@ pub(super) const NUMA_BALANCING: Knob = Knob {
     effect: "the kernel unmaps pages to see which thread uses them, and each costs a shard a page fault",
     why: "Shards are pinned and use memory of their own node, so there is nothing to move.",
     risk: "Slows other programs that rely on it.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel sysctl; tuned latency profiles.",
     load: "a program that uses much memory for minutes",
     look: |facts, wish| Look::number(facts, NUMA_BALANCING_PATH, wish.number(), Direction::Exactly),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 const TIMER_MIGRATION_PATH: &str = "/proc/sys/kernel/timer_migration";
@@ -57,11 +55,10 @@ pub(super) const TIMER_MIGRATION: Knob = Knob {
     effect: "timers of idle CPUs may interrupt a busy shard",
     why: "Each shard handles its own timers.",
     risk: "Idle CPUs wake up more often and use more power.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel timers; tuned cpu-partitioning.",
     probes: &[ProbeKind::TimerJitter],
     look: |facts, wish| Look::number(facts, TIMER_MIGRATION_PATH, wish.number(), Direction::Exactly),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 const NMI_WATCHDOG_PATH: &str = "/proc/sys/kernel/nmi_watchdog";
@@ -77,11 +74,10 @@ pub(super) const NMI_WATCHDOG: Knob = Knob {
     effect: "each CPU is interrupted every few seconds, and one performance counter is in use",
     why: "Avoids the interrupts and leaves the counter to profilers.",
     risk: "The kernel does not report CPUs that hang with interrupts disabled.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel lockup-watchdogs; tuned latency profiles.",
     load: "a broker under load for minutes, because it interrupts every few seconds",
     look: |facts, wish| Look::number(facts, NMI_WATCHDOG_PATH, wish.number(), Direction::Exactly),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 /// Limit of the old asynchronous I/O, which the broker does not use.

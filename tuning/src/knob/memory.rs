@@ -15,11 +15,10 @@ pub(super) const SWAPPINESS: Knob = Knob {
     effect: "a shard waits for the disk when it needs memory that was swapped out",
     why: "Matters only with swap. No swap for the broker's unit (MemorySwapMax=0, which `persist` writes) is better still.",
     risk: "Idle memory of other programs stays in RAM.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel vm sysctl; tuned.",
     load: "programs that need more memory than the host has",
     look: swappiness,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn swappiness(facts: &Facts, wish: &Value) -> Look {
@@ -74,11 +73,10 @@ pub(super) const VM_DIRTY: Knob = Knob {
     effect: "other programs can fill the page cache with gigabytes of unwritten data; then all wait for the disk",
     why: "The broker writes with direct I/O and flushes itself. This limit is for other programs on the same disk.",
     risk: "Slows programs that write in bursts.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel vm sysctl; tuned. A 0 cannot be written, so rollback writes the ratio instead.",
     load: "programs with many buffered writes",
     look: vm_dirty,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn vm_dirty(facts: &Facts, wish: &Value) -> Look {
@@ -110,11 +108,10 @@ pub(super) const ZONE_RECLAIM: Knob = Knob {
     effect: "the kernel drops page cache although other nodes have free memory",
     why: "The page cache serves consumers that lag; memory of another node is far faster than a disk.",
     risk: "None for a broker.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel vm sysctl.",
     load: "readers of more data than the memory of one node holds",
     look: |facts, wish| Look::number(facts, ZONE_RECLAIM_PATH, wish.number(), Direction::Exactly),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 /// Memory that the kernel keeps free for itself.
@@ -127,11 +124,10 @@ pub(super) const MIN_FREE_KBYTES: Knob = Knob {
     effect: "if the page cache fills the memory, network interrupts may fail to allocate",
     why: "A broker fills the memory with page cache. The reserve must last for a burst of packets until the kernel has freed some.",
     risk: "Programs cannot use this memory.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel vm sysctl.",
     load: "readers that fill the page cache",
     look: min_free_kbytes,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn min_free_kbytes(facts: &Facts, _: &Value) -> Look {
@@ -156,9 +152,8 @@ pub(super) const MAX_MAP_COUNT: Knob = Knob {
     effect: "a process with many mappings cannot allocate although memory is free",
     why: "Coreline does not map its files, so the default of 65530 is enough for thousands of partitions; other brokers on the host need more.",
     risk: "A faulty program can use more kernel memory.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel vm sysctl; Kafka operations guide.",
     load: "a program with many mappings",
     look: |facts, wish| Look::number(facts, MAX_MAP_COUNT_PATH, wish.number(), Direction::AtLeast),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };

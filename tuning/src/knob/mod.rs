@@ -29,8 +29,9 @@ use crate::value::{Format, Param, Value};
 use crate::{Finding, Severity};
 
 /// When a knob is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Class {
     /// By every profile that does not exclude it.
     Auto,
@@ -40,18 +41,6 @@ pub enum Class {
     Check,
     /// Never.
     Never,
-}
-
-impl Class {
-    /// For people.
-    pub fn name(self) -> &'static str {
-        match self {
-            Class::Auto => "auto",
-            Class::OptIn => "opt-in",
-            Class::Check => "check",
-            Class::Never => "never",
-        }
-    }
 }
 
 /// A built-in measurement that can show the effect of a knob.
@@ -166,6 +155,14 @@ impl Knob {
         look: |_, _| Look::unseen(""),
     };
 
+    /// The base of a knob that writes a setting of the kernel.
+    const WRITES_VALUE: Knob =
+        Knob { undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.", ..Knob::BASE };
+
+    /// The same for a number.
+    const WRITES_NUMBER: Knob =
+        Knob { undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.", ..Knob::BASE };
+
     /// The finding for a host.
     pub fn finding(&self, facts: &Facts, wish: &Value) -> Finding {
         let mut look = self.unread(facts).map_or_else(|| (self.look)(facts, wish), Look::unseen);
@@ -179,8 +176,9 @@ impl Knob {
         };
         let remedy = match look.remedy {
             Some(remedy) => remedy,
-            None if look.settings.is_empty() => self.undo_free_remedy(severity),
-            None => self.remedy(facts, &look.settings),
+            None if !look.settings.is_empty() => self.remedy(facts, &look.settings),
+            None if severity >= Severity::Hint => format!("coreline-tune explain {}", self.id),
+            None => String::new(),
         };
         Finding {
             id: self.id,
@@ -228,10 +226,6 @@ impl Knob {
             Class::OptIn => format!("coreline-tune prove --knob {0}, then apply --with {0}, or: {by_hand}{more}", self.id),
             Class::Check | Class::Never => format!("{by_hand}{more}"),
         }
-    }
-
-    fn undo_free_remedy(&self, severity: Severity) -> String {
-        if severity >= Severity::Hint { format!("coreline-tune explain {}", self.id) } else { String::new() }
     }
 
     /// The declared write that covers `path`.

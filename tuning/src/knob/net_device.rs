@@ -15,25 +15,29 @@ pub(super) const NET_CHANNELS: Knob = Knob {
     effect: "connections share the enabled queues",
     why: "With one queue per CPU each CPU serves its own connections; more queues only cost memory.",
     risk: "Some drivers interrupt the link for a moment: do not change it while clients are connected.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "ethtool netlink; tuned [net], perftune (channels).",
     load: DEVICE_TRAFFIC,
     look: net_channels,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_channels(facts: &Facts, wish: &Value) -> Look {
-    let now = facts.snapshot.matching("/@ethtool/*/channels/combined");
-    let settings = now.filter_map(|(path, entry)| {
-        let most = facts.snapshot.number(&format!("{path}_max"))?;
-        let card = facts.layout.cards.iter().find(|card| card.name == crate::facts::part(path, 2));
-        let cpus = card.map_or(facts.layout.kernel.len(), |card| card.choice.len());
-        let wanted = wish.number().min(most).min(cpus as u64);
+    raise_up_to_max(facts, "/@ethtool/*/channels/combined", |device| {
+        let card = facts.layout.cards.iter().find(|card| card.name == device);
+        wish.number().min(card.map_or(facts.layout.kernel.len(), |card| card.choice.len()) as u64)
+    })
+}
+
+/// Raises a number of each device to what is wanted for that device, or to the limit in the setting's `_max`.
+fn raise_up_to_max(facts: &Facts, pattern: &str, wanted_for: impl Fn(&str) -> u64) -> Look {
+    let settings = facts.snapshot.matching(pattern).filter_map(|(path, entry)| {
+        let device = part(path, 2);
+        let wanted = wanted_for(device).min(facts.snapshot.number(&format!("{path}_max"))?);
         let low = entry.text.parse::<u64>().is_ok_and(|n| n < wanted);
-        low.then(|| (crate::facts::part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted: wanted.to_string() }))
+        low.then(|| (device.to_owned(), Setting { path: path.to_owned(), wanted: wanted.to_string() }))
     });
     let settings: Vec<_> = settings.collect();
-    if settings.is_empty() && facts.snapshot.matching("/@ethtool/*/channels/combined").next().is_some() {
+    if settings.is_empty() && facts.snapshot.matching(pattern).next().is_some() {
         return Look::ok("as many as wanted or as the device supports");
     }
     Look::each(&facts.snapshot, Format::Plain, settings, "no device reports it")
@@ -50,27 +54,15 @@ pub(super) const NET_RINGS: Knob = Knob {
     effect: "the device drops packets in a burst",
     why: "A longer ring holds a burst while the CPU is busy; a shorter one uses the cache better.",
     risk: "Some drivers interrupt the link for a moment. A long ring can hide overload.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "ethtool netlink; tuned [net], perftune (channels).",
     load: DEVICE_TRAFFIC,
     look: net_rings,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_rings(facts: &Facts, wish: &Value) -> Look {
-    let now = facts.snapshot.matching("/@ethtool/*/rings/rx");
-    let settings = now.filter_map(|(path, entry)| {
-        let most = facts.snapshot.number(&format!("{path}_max"))?;
-        // Drivers round to a power of two, or to a multiple of one.
-        let wanted = wish.number().next_power_of_two().min(most);
-        let low = entry.text.parse::<u64>().is_ok_and(|n| n < wanted);
-        low.then(|| (crate::facts::part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted: wanted.to_string() }))
-    });
-    let settings: Vec<_> = settings.collect();
-    if settings.is_empty() && facts.snapshot.matching("/@ethtool/*/rings/rx").next().is_some() {
-        return Look::ok("as many as wanted or as the device supports");
-    }
-    Look::each(&facts.snapshot, Format::Plain, settings, "no device reports it")
+    // Drivers round to a power of two, or to a multiple of one.
+    raise_up_to_max(facts, "/@ethtool/*/rings/rx", |_| wish.number().next_power_of_two())
 }
 
 /// How long a network device delays an interrupt.
@@ -84,24 +76,22 @@ pub(super) const NET_COALESCING: Knob = Knob {
     effect: "the device delays packets by tens of microseconds",
     why: "A short fixed delay gives steady latency; adaptive coalescing reacts late to each change of load.",
     risk: "More interrupts and CPU time under load: measure it.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "ethtool netlink; tuned [net].",
     load: DEVICE_TRAFFIC,
     look: net_coalescing,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_coalescing(facts: &Facts, wish: &Value) -> Look {
     let adaptive = facts.snapshot.matching("/@ethtool/*/coalesce/adaptive_rx").map(|(path, _)| (path, "0".to_owned()));
     let usecs = facts.snapshot.matching("/@ethtool/*/coalesce/rx_usecs").filter_map(|(path, now)| {
-        let driver = facts.snapshot.get(&format!("/sys/class/net/{}/device/driver@", crate::facts::part(path, 2)));
+        let driver = facts.snapshot.get(&format!("/sys/class/net/{}/device/driver@", part(path, 2)));
         // These count in steps of two.
         let wanted = if matches!(driver, Some("i40e" | "iavf" | "ice")) { wish.number() & !1 } else { wish.number() };
         // A shorter delay stays.
         now.text.parse::<u64>().is_ok_and(|now| now > wanted).then(|| (path, wanted.to_string()))
     });
-    let settings =
-        adaptive.chain(usecs).map(|(path, wanted)| (crate::facts::part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted }));
+    let settings = adaptive.chain(usecs).map(|(path, wanted)| (part(path, 2).to_owned(), Setting { path: path.to_owned(), wanted }));
     Look::each(&facts.snapshot, Format::Plain, settings, "no device reports it")
 }
 
@@ -126,11 +116,10 @@ pub(super) const NET_OFFLOADS: Knob = Knob {
     why: "With segmentation in the device a large response is sent in one step. GRO merges packets that have already arrived. LRO waits for more \
           packets and breaks forwarding.",
     risk: "Some drivers have faulty offloads, and hosts that forward packets may need them off: measure it.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel segmentation-offloads; ethtool netlink (-K); tuned [net] features.",
     load: DEVICE_TRAFFIC,
     look: net_offloads,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_offloads(facts: &Facts, _: &Value) -> Look {
@@ -162,11 +151,10 @@ pub(super) const NAPI_DEFER: Knob = Knob {
     effect: "under load each batch of packets interrupts a shard",
     why: "The kernel polls by timer, so there are few interrupts; packets wait at most for the timeout.",
     risk: "The first packet after a pause may wait for the timeout.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel napi documentation.",
     load: DEVICE_TRAFFIC,
     look: napi_defer,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn napi_defer(facts: &Facts, wish: &Value) -> Look {
@@ -189,11 +177,10 @@ pub(super) const NAPI_THREADED: Knob = Knob {
     effect: "packet handling interrupts the running program",
     why: "The scheduler can place separate threads on other CPUs; useful if some CPUs are reserved for the network.",
     risk: "One wake-up per batch of packets: slower without reserved CPUs.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel napi documentation.",
     load: DEVICE_TRAFFIC,
     look: napi_threaded,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn napi_threaded(facts: &Facts, _: &Value) -> Look {
@@ -216,11 +203,10 @@ pub(super) const BUSY_POLL: Knob = Knob {
     effect: "none for the broker, which uses io_uring; programs that use poll or epoll sleep between messages",
     why: "Saves other programs on the host about ten microseconds per message, if a CPU is free for polling.",
     risk: "Costs CPU time while waiting; the broker also polls the device once more when a socket is empty.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel net sysctl; io_uring_register_napi(3); tuned.",
     load: DEVICE_TRAFFIC,
     look: busy_poll,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn busy_poll(facts: &Facts, wish: &Value) -> Look {

@@ -24,11 +24,10 @@ pub(super) const NET_IRQ: Knob = Knob {
     why: "`spread` gives each queue a CPU of the card's NUMA node that is not isolated, the same for receiving and sending; what the \
           driver has spread over that node stays. `dedicated` uses only CPUs without shards (`--cpus`).",
     risk: "More load on other CPUs. Nothing is written while irqbalance runs and manages the interrupts (`irqbalance`).",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel genirq affinity; perftune (modes mq, sq, sq_split).",
     load: DEVICE_TRAFFIC,
     look: net_irq,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_irq(facts: &Facts, wish: &Value) -> Look {
@@ -138,11 +137,10 @@ pub(super) const NET_RPS: Knob = Knob {
           reserved. `multi-queue` does this for devices with several queues, `all` also for devices with one, which mostly belong to \
           small hosts where one CPU is enough.",
     risk: "An additional interrupt for each batch of packets; measure `all` before you use it.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel scaling.rst; perftune.",
     load: DEVICE_TRAFFIC,
     look: net_rps,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_rps(facts: &Facts, wish: &Value) -> Look {
@@ -180,11 +178,10 @@ pub(super) const NET_RFS: Knob = Knob {
     effect: "a connection's packets are handled on one CPU and read on another",
     why: "The kernel remembers which CPU last read from a connection and handles its packets there.",
     risk: "Some memory for the table.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel scaling.rst; perftune.",
     load: DEVICE_TRAFFIC,
     look: net_rfs,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_rfs(facts: &Facts, wish: &Value) -> Look {
@@ -225,11 +222,10 @@ pub(super) const NET_ARFS: Knob = Knob {
     why: "Together with `net_rfs` the device puts the packets of a connection directly into the queue of the right CPU. Devices \
           whose driver has no aRFS are left alone: the filter would reset ixgbe and i40e for nothing.",
     risk: "One filter in the device for each connection; if its table is full, the kernel passes the packets. `with-reset` interrupts the link of bnxt_en.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel scaling.rst (aRFS); ethtool netlink; perftune (ethtool -K ntuple on).",
     load: DEVICE_TRAFFIC,
     look: net_arfs,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 /// The drivers that have `ndo_rx_flow_steer` in Linux 6.12 and switch the filter on while the link stays up.
@@ -264,11 +260,10 @@ pub(super) const NET_XPS: Knob = Knob {
     effect: "shards share send queues and wait for locks",
     why: "Each CPU uses the queue whose interrupt it handles and shares it with as few others as possible.",
     risk: "None known. Nothing is written if the driver has already configured it.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel scaling.rst; perftune.",
     load: DEVICE_TRAFFIC,
     look: net_xps,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn net_xps(facts: &Facts, _: &Value) -> Look {

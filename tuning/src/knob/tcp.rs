@@ -17,11 +17,10 @@ pub(super) const ACCEPT_BACKLOG: Knob = Knob {
     effect: "connection attempts are dropped when many clients reconnect",
     why: "After a restart of the broker all clients reconnect within a second. If the queue is full, a client waits a second before it tries again.",
     risk: "None known: memory is used only while connections wait.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl, listen(2); tuned and perftune.",
     load: "thousands of clients that connect at the same time",
     look: |facts, wish| Look::number(facts, ACCEPT_BACKLOG_PATH, wish.number(), Direction::AtLeast),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 const SYN_BACKLOG_PATH: &str = "/proc/sys/net/ipv4/tcp_max_syn_backlog";
@@ -37,11 +36,10 @@ pub(super) const SYN_BACKLOG: Knob = Knob {
     effect: "when many clients reconnect, connections are dropped or use SYN cookies",
     why: "Connections with SYN cookies have no window scaling, which limits throughput over long distances.",
     risk: "None known.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl; perftune.",
     load: "thousands of clients that connect at the same time",
     look: |facts, wish| Look::number(facts, SYN_BACKLOG_PATH, wish.number(), Direction::AtLeast),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 /// How much memory all TCP sockets may use.
@@ -54,11 +52,10 @@ pub(super) const TCP_MEMORY: Knob = Knob {
     effect: "with many slow consumers the kernel reduces TCP windows and then drops packets",
     why: "Three limits in pages. The kernel's defaults of about 4.6, 6.2 and 9.3 percent of memory are right for a broker.",
     risk: "Less memory for other purposes.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl; perftune.",
     load: "thousands of slow consumers",
     look: tcp_memory,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn tcp_memory(facts: &Facts, _: &Value) -> Look {
@@ -95,11 +92,10 @@ pub(super) const TCP_BUFFERS: Knob = Knob {
     effect: "a connection over a long distance is limited to one buffer per round trip",
     why: "Three sizes: minimum, initial, maximum. 4 MiB is enough for 1 Gbit/s at 32 ms; connections between regions need more, which `--round-trip-ms` works out.",
     risk: "More kernel memory for each slow connection.",
-    undo: "`coreline-tune rollback`, or write the old value back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl; tuned.",
     load: "much data on one connection over a network with latency",
     look: tcp_buffers,
-    ..Knob::BASE
+    ..Knob::WRITES_VALUE
 };
 
 fn tcp_buffers(facts: &Facts, wish: &Value) -> Look {
@@ -137,11 +133,10 @@ pub(super) const TCP_SLOW_START: Knob = Knob {
     effect: "after a pause a consumer receives data as slowly as over a new connection",
     why: "Clients keep their connections and send in bursts; a small window after each pause costs several round trips.",
     risk: "Packet loss if the network became slower during the pause; TCP recovers from it.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl; RFC 2861; tuned throughput-performance.",
     load: "bursts after pauses over a network with latency",
     look: |facts, wish| Look::number(facts, TCP_SLOW_START_PATH, wish.number(), Direction::Exactly),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 const TCP_NOTSENT_PATH: &str = "/proc/sys/net/ipv4/tcp_notsent_lowat";
@@ -157,11 +152,10 @@ pub(super) const TCP_NOTSENT: Knob = Knob {
     effect: "each slow consumer uses megabytes of kernel memory, and new responses wait for old ones",
     why: "With a low limit unsent data stays in the page cache, and the kernel buffers only data in flight.",
     risk: "More wake-ups for fast consumers: measure it.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl.",
     load: "consumers that are slower than the broker",
     look: |facts, wish| Look::number(facts, TCP_NOTSENT_PATH, wish.number(), Direction::AtMost),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };
 
 const TCP_FASTOPEN_PATH: &str = "/proc/sys/net/ipv4/tcp_fastopen";
@@ -177,9 +171,8 @@ pub(super) const TCP_FASTOPEN: Knob = Knob {
     effect: "one more round trip for clients that reconnect often",
     why: "Kafka clients keep their connections, and few support it.",
     risk: "Some middleboxes drop such packets.",
-    undo: "`coreline-tune rollback`, or write the old number back; lost at a reboot unless persisted.",
     source: "kernel ip-sysctl; RFC 7413.",
     load: "clients that reconnect all the time",
     look: |facts, wish| Look::number(facts, TCP_FASTOPEN_PATH, wish.number(), Direction::Exactly),
-    ..Knob::BASE
+    ..Knob::WRITES_NUMBER
 };

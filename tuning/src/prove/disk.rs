@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use nix::fcntl::{OFlag, PosixFadviseAdvice, posix_fadvise};
 
 use super::probe::{Distribution, SAMPLES_MAX, micros};
-use super::{Measure, Metric, name};
 use crate::knob::ProbeKind;
 
 /// Size of the file; small, since the machine may be in use.
@@ -105,7 +104,7 @@ impl DiskFile {
     }
 
     /// Drops the file from the page cache and reads it sequentially, like a consumer that catches up.
-    fn catch_up(&mut self, time: Duration) -> io::Result<Distribution> {
+    pub(super) fn catch_up(&mut self, time: Duration) -> io::Result<Distribution> {
         self.buffered.sync_all()?;
         // An open file keeps the read-ahead setting from when it was opened; this applies the current one.
         posix_fadvise(&self.buffered, 0, 0, PosixFadviseAdvice::POSIX_FADV_NORMAL).map_err(io::Error::from)?;
@@ -134,29 +133,6 @@ impl DiskFile {
             }
         }
         Ok(values)
-    }
-}
-
-/// A probe of the disk that runs for a while.
-pub struct DiskProbe {
-    /// Which.
-    pub kind: ProbeKind,
-    /// How long.
-    pub time: Duration,
-    /// Where; shared by the probes of one proof.
-    pub file: std::rc::Rc<std::cell::RefCell<DiskFile>>,
-}
-
-impl Measure for DiskProbe {
-    fn measure(&mut self) -> io::Result<Vec<Metric>> {
-        let mut file = self.file.borrow_mut();
-        let d = file.distribution(self.kind, self.time)?;
-        let of = |what: &str, value| Metric { name: format!("{} {what}", name(self.kind)), value };
-        if self.kind == ProbeKind::SequentialDisk {
-            let read = file.catch_up(self.time)?;
-            return Ok(vec![of("write p50/MiB", d.p50), of("catch-up p50/MiB", read.p50)]);
-        }
-        Ok(vec![of("p50", d.p50), of("p99", d.p99)])
     }
 }
 

@@ -1,13 +1,16 @@
 //! Probes of CPU and network: timer jitter, wake-up, loopback round trip. They are short and use one or two threads.
 
+use std::cell::RefCell;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use super::disk::DiskFile;
 use super::stats::quantile;
 use super::{Measure, Metric, name};
 use crate::knob::ProbeKind;
@@ -41,30 +44,34 @@ impl Distribution {
     }
 }
 
-/// A probe of CPU or network.
-pub(crate) struct LatencyProbe {
-    /// Which.
-    pub kind: ProbeKind,
-    /// How long.
-    pub time: Duration,
+/// A probe that runs for a while.
+pub(crate) struct Probe {
+    pub(crate) kind: ProbeKind,
+    pub(crate) time: Duration,
+    /// Shared by the probes of one proof.
+    pub(crate) disk: Rc<RefCell<DiskFile>>,
 }
 
-impl Measure for LatencyProbe {
+impl Measure for Probe {
     fn measure(&mut self) -> io::Result<Vec<Metric>> {
         let d = self.distribution()?;
-        let of = |quantile: &str, value| Metric { name: format!("{} {quantile}", name(self.kind)), value };
+        let of = |what: &str, value| Metric { name: format!("{} {what}", name(self.kind)), value };
+        if self.kind == ProbeKind::SequentialDisk {
+            let read = self.disk.borrow_mut().catch_up(self.time)?;
+            return Ok(vec![of("write p50/MiB", d.p50), of("catch-up p50/MiB", read.p50)]);
+        }
         Ok(vec![of("p50", d.p50), of("p99", d.p99)])
     }
 }
 
-impl LatencyProbe {
+impl Probe {
     /// All latencies of one run.
-    pub fn distribution(&self) -> io::Result<Distribution> {
+    pub(crate) fn distribution(&self) -> io::Result<Distribution> {
         let values = match self.kind {
             ProbeKind::TimerJitter => timer_jitter(self.time),
             ProbeKind::WakeUp => wake_up(self.time),
             ProbeKind::Loopback => loopback(self.time)?,
-            _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a probe of processor or network")),
+            of_disk => return self.disk.borrow_mut().distribution(of_disk, self.time),
         };
         Ok(Distribution::of(values))
     }
@@ -146,8 +153,10 @@ mod tests {
 
     #[test]
     fn each_probe_gives_latencies() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let disk = Rc::new(RefCell::new(DiskFile::create(dir.path()).expect("creates")));
         for kind in [ProbeKind::TimerJitter, ProbeKind::WakeUp, ProbeKind::Loopback] {
-            let d = LatencyProbe { kind, time: Duration::from_millis(100) }.distribution().expect("runs");
+            let d = Probe { kind, time: Duration::from_millis(100), disk: Rc::clone(&disk) }.distribution().expect("runs");
             assert!(d.samples > 1 && d.p50 > 0.0 && d.p50 <= d.p99 && d.p99 <= d.max, "{kind:?}: {d:?}");
         }
     }
