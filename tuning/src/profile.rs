@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use crate::knob::{self, Class, Knob};
 use crate::text_file;
-use crate::value::{Value, nearest};
+use crate::value::Value;
 
 /// The built-in profiles: name and text.
 pub const BUILT_IN: &[(&str, &str)] = &[

@@ -304,7 +304,9 @@ pub struct Counts {
     pub arrived: u64,
 }
 
-fn is_zero<T: Default + PartialEq>(count: &T) -> bool { *count == T::default() }
+fn is_zero<T: Default + PartialEq>(count: &T) -> bool {
+    *count == T::default()
+}
 
 impl Counts {
     /// Adds another period.

@@ -6,9 +6,8 @@
 //! end. Without `--figure` the last line of its standard output is the number, and lower is better. A scenario runs as `coreline-bench run
 //! ARGUMENTS --omb FILE`; its latencies are the metrics.
 
-use std::fs::Permissions;
+use std::ffi::OsString;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -153,8 +152,8 @@ impl Bench {
 impl Measure for Bench {
     fn measure(&mut self) -> io::Result<Vec<Metric>> {
         // In a private folder, so that no other user can create a link there.
-        let folder = tempfile::Builder::new().prefix("coreline-prove-").permissions(Permissions::from_mode(0o700)).tempdir()?;
-        let file = folder.path().join("figures.json");
+        let folder = Folder::new()?;
+        let file = folder.0.join("figures.json");
         let out = self.run(&file)?;
         self.metrics(&out, &file).map_err(|why| io::Error::other(format!("the bench command: {why}")))
     }
@@ -186,6 +185,23 @@ fn document(file: &Path) -> Result<Value, String> {
     }
     let text = std::fs::read_to_string(file).map_err(|e| unreadable(e.to_string()))?;
     serde_json::from_str(&text).map_err(|e| unreadable(e.to_string()))
+}
+
+/// A private temporary folder, removed at the end.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new() -> io::Result<Folder> {
+        let mut template: OsString = std::env::temp_dir().into();
+        template.push("/coreline-prove-XXXXXX");
+        Ok(Folder(nix::unistd::mkdtemp(Path::new(&template))?))
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
 }
 
 #[cfg(test)]
