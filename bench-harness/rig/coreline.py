@@ -1,9 +1,12 @@
 """Starts nodes of Coreline, and speaks HTTP to them."""
 
 import contextlib
+import dataclasses
 import http.client
 import json
 import os
+import re
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -33,6 +36,20 @@ def start(
 
     server.until("the start", is_ready, pause_s=0.005)
     return server
+
+
+def try_start(stage: Stage, data: str, options: Sequence[str], patience_s: float) -> Server:
+    """Starts a node that may refuse its data, with a new log. Its port is 0 unless it is ready."""
+    (stage.home("node") / "log").unlink(missing_ok=True)
+    own = [f"--data-dir={data}", f"--listen={HOST}:0", f"--admin-listen={HOST}:0"]
+    server = stage.start("node", 0, [stage.coreline, "serve", *own, *options])
+    deadline = time.monotonic() + patience_s
+    while "ready shards" not in server.log():
+        if server.process.poll() is not None or time.monotonic() > deadline:
+            return server
+        time.sleep(0.01)
+    port = re.findall(r"listening on [0-9.]+:(\d+)", server.log())[0]
+    return dataclasses.replace(server, port=int(port))
 
 
 def start_cluster(

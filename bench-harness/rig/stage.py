@@ -20,6 +20,7 @@ HOST = "127.0.0.1"
 # Below the ports of outgoing connections.
 PORTS = random.sample(range(12000, 20000), 500)
 PATIENCE_S = 120
+BENCH = Path("coreline-bench")
 
 
 class TrialError(Exception):
@@ -55,6 +56,9 @@ class Server:
     def address(self) -> str:
         return f"{self.host.address}:{self.port}"
 
+    def log(self) -> str:
+        return (self.folder / "log").read_text(encoding="utf-8", errors="replace")
+
     def cpu_s(self) -> float:
         """Of all its threads, also those that have ended."""
         # Linux's clock id for the CPU time of a process; /proc counts only in steps of 10 ms.
@@ -68,7 +72,7 @@ class Server:
         deadline = time.monotonic() + PATIENCE_S
         while not is_so():
             if self.process.poll() is not None or time.monotonic() > deadline:
-                log = (self.folder / "log").read_text()[-1000:]
+                log = self.log()[-1000:]
                 raise TrialError(f"waited in vain for {what} of {self.name}; its log ends:\n{log}")
             time.sleep(pause_s)
 
@@ -76,7 +80,9 @@ class Server:
 class Stage:
     """The programs, and a folder in which each server has one of its own."""
 
-    def __init__(self, folder: Path, coreline: Path, bench: Path, kafka_libs: Path | None) -> None:
+    def __init__(
+        self, folder: Path, coreline: Path, bench: Path = BENCH, kafka_libs: Path | None = None
+    ) -> None:
         self.folder = folder
         self.coreline = coreline
         self.bench = bench
@@ -160,7 +166,7 @@ class Stage:
 def staged(
     coreline: Path,
     parent: Path | None = None,
-    bench: Path = Path("coreline-bench"),
+    bench: Path = BENCH,
     kafka_libs: Path | None = None,
 ) -> Iterator[Stage]:
     """A stage in a temporary folder. Its servers and the folder end with the block."""

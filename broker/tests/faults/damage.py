@@ -17,8 +17,12 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "bench-harness"))
+from rig.coreline import try_start  # noqa: E402
+from rig.stage import Server, Stage, staged  # noqa: E402
 
 CORELINE = os.path.realpath(os.environ.get("CORELINE", "target/debug/coreline"))
 TOPICS = "abc"
@@ -32,57 +36,44 @@ TOLD = re.compile(r"ERROR|frame was being written|are gone")
 FOUND = re.compile("^(note|repairable|DAMAGE)", re.MULTILINE)
 
 
-class Broker:
-    """A running broker, or one whose start was refused: then `addr` is None."""
-
-    def __init__(self, data):
-        self.log_path = f"{data}.log"
-        with open(self.log_path, "w") as log:
-            listen = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--shards", "2"]
-            self.process = subprocess.Popen([CORELINE, "serve", "--data-dir", data, *listen], stdout=log, stderr=subprocess.STDOUT)
-        deadline = time.monotonic() + STARTS_WITHIN
-        while "ready shards" not in self.log() and self.process.poll() is None and time.monotonic() < deadline:
-            time.sleep(0.01)
-        found = re.search(r"listening on (\S+)", self.log())
-        self.addr = found and found[1] if "ready shards" in self.log() else None
-
-    def log(self):
-        with open(self.log_path) as log:
-            return log.read()
-
-    def stop(self, how=signal.SIGTERM):
-        """True unless it hangs."""
-        self.process.send_signal(how)
-        try:
-            self.process.wait(STOPS_WITHIN)
-            return True
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
-            return False
+def start(stage: Stage, data: str) -> Server:
+    """A running broker, or one whose start was refused: then its port is 0."""
+    return try_start(stage, data, ["--shards=2"], STARTS_WITHIN)
 
 
-def fill(rng, data):
+def stop(broker: Server, how: signal.Signals = signal.SIGTERM) -> bool:
+    """True unless it hangs."""
+    broker.process.send_signal(how)
+    try:
+        broker.process.wait(STOPS_WITHIN)
+        return True
+    except subprocess.TimeoutExpired:
+        broker.process.kill()
+        broker.process.wait()
+        return False
+
+
+def fill(stage, rng, data):
     """Lets brokers write into a new directory; the records of each topic, and how the last one ended."""
     records = {topic: [] for topic in TOPICS}
     segment_bytes = rng.choice(SEGMENT_BYTES)
     for life in range(rng.randint(1, 2)):
-        broker = Broker(data)
-        assert broker.addr, broker.log()
+        broker = start(stage, data)
+        assert broker.port, broker.log()
         for topic in TOPICS if life == 0 else "":
-            config = ["-p", "1", "-c", f"internal.segment.bytes={segment_bytes}", "-b", broker.addr]
+            config = ["-p", "1", "-c", f"internal.segment.bytes={segment_bytes}", "-b", broker.address]
             subprocess.run([CORELINE, "topic", "create", topic, *config], check=True, capture_output=True)
         for _ in range(rng.randint(1, 4)):
             topic = rng.choice(TOPICS)
             begin = len(records[topic])
             new = [f"{topic} {begin + number} {'x' * rng.randint(0, 200)}" for number in range(rng.randint(1, 800))]
             batch = min(segment_bytes // 3, rng.choice([500, 5_000, 100_000]))
-            produce = ["kcat", "-P", "-b", broker.addr, "-t", topic, "-X", "acks=all", "-X", f"batch.size={batch}"]
+            produce = ["kcat", "-P", "-b", broker.address, "-t", topic, "-X", "acks=all", "-X", f"batch.size={batch}"]
             subprocess.run(produce, input="\n".join(new) + "\n", text=True, check=True, capture_output=True)
             records[topic] += new
             time.sleep(rng.choice([0, 0, 3 * rng.random()]))
         end = rng.choice([signal.SIGTERM, signal.SIGKILL, signal.SIGKILL])
-        assert broker.stop(end), "no clean stop"
+        assert stop(broker, end), "no clean stop"
     return records, end.name
 
 
@@ -113,13 +104,13 @@ def damage(rng, data):
     return how, f"{how} at byte {at} of {used} in {os.path.relpath(path, data)}"
 
 
-def judge(data, records):
+def judge(stage, data, records):
     """What became of a damaged directory, and what is wrong with that."""
     verify = subprocess.run([CORELINE, "log", "verify", data], capture_output=True, text=True)
     says_damage = "DAMAGE" in verify.stdout
     wrong = [] if verify.returncode in (0, 1) else [f"verify ended with {verify.returncode}: {verify.stderr}"]
-    broker = Broker(data)
-    if not broker.addr:
+    broker = start(stage, data)
+    if not broker.port:
         sentence = next((line for line in broker.log().splitlines() if line.startswith("coreline:")), "")
         if not re.search("[Rr]estore|bring", sentence) or broker.process.poll() is None:
             wrong.append(f"the start ended without advice: {broker.log()[-500:]}")
@@ -127,7 +118,7 @@ def judge(data, records):
         return "the start was refused", wrong if says_damage else [*wrong, f"verify did not say so: {sentence}"]
     missing = False
     for topic, expected in records.items():
-        consume = ["kcat", "-C", "-b", broker.addr, "-t", topic, "-o", "beginning", "-e", "-q"]
+        consume = ["kcat", "-C", "-b", broker.address, "-t", topic, "-o", "beginning", "-e", "-q"]
         try:
             read = subprocess.run(consume, capture_output=True, timeout=READ_WITHIN)
             found, refused = read.stdout.decode(errors="replace").split("\n")[:-1], read.returncode != 0
@@ -143,7 +134,7 @@ def judge(data, records):
             wrong.append(f"{topic}: {len(found)} of {len(expected)} records, without a word")
     if "panicked" in broker.log():
         wrong.append("a panic")
-    if not broker.stop():
+    if not stop(broker):
         wrong.append("it did not stop")
     return "records are missing, and it is said" if missing else "everything is there", wrong
 
@@ -156,13 +147,13 @@ def main():
     outcomes, failures = collections.Counter(), 0
     for seed in range(args.seed, args.seed + args.rounds):
         rng = random.Random(seed)
-        with tempfile.TemporaryDirectory() as work:
-            records, end = fill(rng, f"{work}/data")
+        with staged(Path(CORELINE)) as stage:
+            records, end = fill(stage, rng, f"{stage.folder}/data")
             for _ in range(DAMAGES_PER_ROUND):
-                copy = f"{work}/copy"
-                shutil.copytree(f"{work}/data", copy, ignore=shutil.ignore_patterns("operator.sock"))
+                copy = f"{stage.folder}/copy"
+                shutil.copytree(f"{stage.folder}/data", copy, ignore=shutil.ignore_patterns("operator.sock"))
                 how, what = damage(rng, copy)
-                outcome, wrong = judge(copy, records)
+                outcome, wrong = judge(stage, copy, records)
                 outcomes[how, outcome] += 1
                 failures += bool(wrong)
                 for why in wrong:

@@ -5,16 +5,20 @@ import argparse
 import collections
 import os
 import random
-import re
 import signal
 import struct
 import subprocess
 import sys
 import time
 import traceback
+from pathlib import Path
 
 from client import STORAGE_ERROR, Ledger, Wrong, connect, request, string
 from disk import MIB, Disk
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "bench-harness"))
+from rig.coreline import try_start  # noqa: E402
+from rig.stage import Stage  # noqa: E402
 
 CORELINE = os.path.realpath(os.environ.get("CORELINE", "target/debug/coreline"))
 # Seconds.
@@ -88,30 +92,20 @@ class Note:
 
 class Broker:
     def __init__(self, work, note):
-        self.work, self.note, self.disk, self.process = work, note, None, None
-        self.settings, self.shards, self.starts = [], 1, 0
-        self.log = os.path.join(work, "log")
+        self.work, self.note, self.disk, self.server, self.process = work, note, None, None, None
+        self.settings, self.shards, self.stage = [], 1, Stage(Path(work), Path(CORELINE))
 
     def start(self):
         """True when it serves; False when it has refused, by a sentence."""
-        self.starts += 1
-        self.log = os.path.join(self.work, f"log-{self.starts}")
-        command = [CORELINE, "serve", "--shards", str(self.shards), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
-                   "--data-dir", os.path.join(self.disk.mount, "data")]
-        for setting in ["group.initial.rebalance.delay.ms=0", *self.settings]:
-            command += ["--set", setting]
-        with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=dict(os.environ, NO_COLOR="1"))
-        until = time.monotonic() + STARTS_WITHIN
-        while " ready" not in self.said():
-            if self.process.poll() is not None:
-                return self.refused()
-            if time.monotonic() > until:
-                raise Wrong(f"HANGS: not ready within {STARTS_WITHIN} s: {self.said()[-500:]}")
-            time.sleep(0.01)
-        self.port = int(re.search(r"listening on [0-9.]+:(\d+)", self.said()).group(1))
-        self.admin = int(re.search(r"admin on http://[0-9.]+:(\d+)", self.said()).group(1))
-        return True
+        options = [f"--set={setting}" for setting in ["group.initial.rebalance.delay.ms=0", *self.settings]]
+        self.server = try_start(self.stage, os.path.join(self.disk.mount, "data"), [f"--shards={self.shards}", *options], STARTS_WITHIN)
+        self.process, self.port = self.server.process, self.server.port
+        said = self.said()
+        if self.port:
+            return True
+        if self.alive():
+            raise Wrong(f"HANGS: not ready within {STARTS_WITHIN} s: {said[-500:]}")
+        return self.refused()
 
     def refused(self):
         if self.process.returncode <= 0 or not self.sentence():
@@ -119,8 +113,7 @@ class Broker:
         return False
 
     def said(self):
-        with open(self.log, encoding="utf-8", errors="replace") as log:
-            said = log.read()
+        said = self.server.log()
         if "panicked" in said:
             raise Wrong(f"PANIC: {said[said.index('panicked') - 200:][:1500]}")
         return said
