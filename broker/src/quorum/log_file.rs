@@ -303,6 +303,7 @@ impl<D: Disk> LogFiles<D> {
     }
 
     /// Number of files.
+    #[cfg(test)]
     pub(crate) fn file_count(&self) -> usize {
         self.sealed.len() + usize::from(self.active.is_some())
     }

@@ -73,6 +73,7 @@ impl<D: Disk> LogStore<D> {
     }
 
     /// Number of files on disk.
+    #[cfg(test)]
     pub(crate) fn file_count(&self) -> usize {
         self.files.file_count()
     }

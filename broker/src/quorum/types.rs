@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
 
 /// Records that are committed together. Clones share them.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct RecordBatch(pub Arc<[MetadataRecord]>);
+pub struct RecordBatch(pub Arc<[MetadataRecord]>);
 
 impl fmt::Display for RecordBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -80,7 +80,7 @@ struct ConnectedCore {
 }
 
 /// A core that has opened its partitions, for a look at its state.
-pub(crate) struct OpenCore {
+pub struct OpenCore {
     /// Its shard.
     pub shard: Rc<Shard>,
     /// Its partitions.

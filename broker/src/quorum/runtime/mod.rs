@@ -27,7 +27,7 @@ use moment::Moment;
 use numbers::Numbers;
 
 /// The runtime. It owns an executor only in tests; in the broker the library runs on the metadata shard's executor.
-pub(crate) struct QuorumRuntime {
+pub struct QuorumRuntime {
     executor: coreline_reactor::Executor,
 }
 
