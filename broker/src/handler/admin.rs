@@ -20,6 +20,9 @@ use crate::controller::{ApiError, ControllerError, ControllerRequest, Controller
 /// The value if authorized operations were not requested.
 pub(crate) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
+/// The timeout of requests that have no such field.
+pub(super) const TIMEOUT_MS: i32 = 30_000;
+
 /// Sends a request to the controller and waits for at most the client's timeout. The request may still take effect after a timeout.
 ///
 /// # Errors
@@ -31,10 +34,7 @@ pub(crate) async fn ask_controller(
     timeout_ms: i32,
 ) -> Result<ControllerResponse, ApiError> {
     let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    if limit.is_zero() {
-        return Err(ApiError { code: ControllerError::TimedOut.code(), message: None });
-    }
-    let answer = clock::within(limit, submit(shard, ctx, request)).await;
+    let answer = if limit.is_zero() { None } else { clock::within(limit, submit(shard, ctx, request)).await };
     answer.unwrap_or(Err(ApiError { code: ControllerError::TimedOut.code(), message: None }))
 }
 
@@ -162,4 +162,9 @@ pub fn topic_id(id: Uuid) -> TopicId {
 /// Converts a text for messages.
 pub fn text(message: Option<String>) -> Option<StrBytes> {
     message.map(StrBytes::from)
+}
+
+/// The error code and the message of a result, for the response.
+pub(super) fn code_and_message(result: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
+    result.map_or_else(|error| (error.code.code(), text(error.message)), |()| (0, None))
 }

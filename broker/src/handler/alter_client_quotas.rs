@@ -12,13 +12,10 @@ use coreline_dataplane::shard::Shard;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use super::admin::{ask_controller, text, wrong_answer};
+use super::admin::{TIMEOUT_MS, ask_controller, code_and_message, text, wrong_answer};
 use super::codec;
 use crate::controller::api::QuotaAlteration;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-
-/// The request has no timeout field.
-const TIMEOUT_MS: i32 = 30_000;
 
 /// Responds when the change is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -51,10 +48,7 @@ fn alteration(entry: &kafka_protocol::messages::alter_client_quotas_request::Ent
 }
 
 fn row(entity: Vec<(String, Option<String>)>, result: Result<(), ApiError>) -> EntryData {
-    let (code, message) = match result {
-        Ok(()) => (0, None),
-        Err(error) => (error.code.code(), error.message),
-    };
+    let (code, message) = code_and_message(result);
     let entity = entity.into_iter().map(|(kind, name)| EntityData::default().with_entity_type(kind.into()).with_entity_name(text(name)));
-    EntryData::default().with_error_code(code).with_error_message(text(message)).with_entity(entity.collect())
+    EntryData::default().with_error_code(code).with_error_message(message).with_entity(entity.collect())
 }

@@ -22,8 +22,8 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use kafka_protocol::protocol::StrBytes;
 
+use super::admin::code_and_message;
 use super::broker_logger::BROKER_LOGGER;
 use super::{admin, codec};
 use crate::controller::ApiError;
@@ -49,11 +49,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 
 /// The change of each resource, or the error. Yields regularly.
 pub async fn plan(config: &Config, image: &MetadataImage, resources: &[AlterConfigsResource]) -> Vec<Plan> {
-    let doubled = doubled(resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())));
-    let one = |asked: &AlterConfigsResource, doubled: bool| {
-        if doubled {
-            return Err(twice());
-        }
+    let one = |asked: &AlterConfigsResource| {
         let target = resource::to_alter(config, image, asked.resource_type, asked.resource_name.as_str())?;
         let entries = asked.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
         let (scope, resource) = (target.scope(), target.resource(config));
@@ -63,9 +59,19 @@ pub async fn plan(config: &Config, image: &MetadataImage, resources: &[AlterConf
         let entries = set.iter().map(|(k, v)| (k.to_string(), Some(v.to_string()))).collect();
         Ok(Some(ConfigAlteration { resource, replace_all: true, entries }))
     };
+    plan_each(resources, |asked| (asked.resource_type, asked.resource_name.as_str()), one).await
+}
+
+/// Plans each resource, unless the request has its `type_and_name` more than once. Yields regularly.
+pub(super) async fn plan_each<R>(resources: &[R], type_and_name: fn(&R) -> (i8, &str), one: impl Fn(&R) -> Plan) -> Vec<Plan> {
+    let mut sorted = Vec::from_iter(resources.iter().map(type_and_name));
+    sorted.sort_unstable();
+    let twice = || AlterError::new(ErrorCode::InvalidRequest, "The request names this resource twice.");
     let (mut pace, mut plans) = (Pace::new(), Vec::with_capacity(resources.len()));
-    for (asked, doubled) in resources.iter().zip(doubled) {
-        plans.push(one(asked, doubled));
+    for asked in resources {
+        let own = type_and_name(asked);
+        let first = sorted.partition_point(|other| *other < own);
+        plans.push(if sorted.get(first + 1) == Some(&own) { Err(twice()) } else { one(asked) });
         pace.steps(STEPS_OF_A_RESOURCE).await;
     }
     plans
@@ -98,22 +104,6 @@ pub(super) fn refusal(gate: &Gate<'_>, kind: i8, name: &str) -> Option<AlterErro
     gate.refusal(resource, name).map(|code| AlterError::new(code, message))
 }
 
-pub(super) fn twice() -> AlterError {
-    AlterError::new(ErrorCode::InvalidRequest, "The request names this resource twice.")
-}
-
-/// Which resources of a request occur more than once.
-pub(super) fn doubled<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Vec<bool> {
-    let all: Vec<_> = resources.collect();
-    let mut sorted = all.clone();
-    sorted.sort_unstable();
-    let is_doubled = |r| {
-        let first = sorted.partition_point(|other| other < r);
-        sorted.get(first + 1) == Some(r)
-    };
-    all.iter().map(is_doubled).collect()
-}
-
 /// Submits the plans to the controller; returns one result per plan, in order.
 pub(super) async fn submit(shard: &Shard, ctx: &RequestContext, plans: Vec<Plan>, validate_only: bool) -> Vec<Result<(), ApiError>> {
     let (mut resources, mut results, mut waiting) = (Vec::new(), Vec::with_capacity(plans.len()), Vec::new());
@@ -139,7 +129,7 @@ pub(super) async fn submit(shard: &Shard, ctx: &RequestContext, plans: Vec<Plan>
         Ok(ControllerResponse::AlterConfigs(answers)) if answers.len() == waiting.len() => answers,
         Ok(other) => {
             tracing::error!(?other, "unexpected response from the controller to AlterConfigs");
-            vec![Err(ApiError::new(ErrorCode::UnknownServerError, "unexpected response from the controller")); waiting.len()]
+            vec![Err(admin::wrong_answer()); waiting.len()]
         }
         Err(error) => vec![Err(error); waiting.len()],
     };
@@ -149,17 +139,11 @@ pub(super) async fn submit(shard: &Shard, ctx: &RequestContext, plans: Vec<Plan>
     results
 }
 
-pub(super) fn code_and_message(result: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
-    match result {
-        Ok(()) => (0, None),
-        Err(error) => (error.code.code(), error.message.map(StrBytes::from)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_lite::future::block_on;
     use kafka_protocol::messages::alter_configs_request::AlterableConfig;
+    use kafka_protocol::protocol::StrBytes;
 
     use super::*;
     use crate::controller::testing::World;

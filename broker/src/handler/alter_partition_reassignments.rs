@@ -7,11 +7,10 @@ use std::rc::Rc;
 use bytes::Bytes;
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
-use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use super::admin::{ask_controller, text, wrong_answer};
+use super::admin::{ask_controller, code_and_message, text, wrong_answer};
 use super::codec;
 use crate::controller::api::Reassignment;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
@@ -55,22 +54,20 @@ pub(super) fn answer(
     };
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|asked| {
-            let result = results.next().unwrap_or_else(|| Err(wrong_answer()));
-            let (code, message) = result.map_or_else(|error| (error.code, error.message), |()| (ErrorCode::None, None));
+            let (code, message) = code_and_message(results.next().unwrap_or_else(|| Err(wrong_answer())));
             ReassignablePartitionResponse::default()
                 .with_partition_index(asked.partition_index)
-                .with_error_code(code.code())
-                .with_error_message(text(message))
+                .with_error_code(code)
+                .with_error_message(message)
         });
-        let partitions = partitions.collect();
         ReassignableTopicResponse::default().with_name(topic.name).with_partitions(partitions)
     });
-    let topics = topics.collect();
-    response.with_responses(topics)
+    response.with_responses(topics.collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use coreline_wire::error_code::ErrorCode;
     use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     use kafka_protocol::messages::{BrokerId, TopicName};
 

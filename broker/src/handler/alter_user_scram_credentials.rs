@@ -18,14 +18,11 @@ use coreline_metadata::security_users::ScramMechanism;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
-use super::admin::{ask_controller, text, wrong_answer};
+use super::admin::{TIMEOUT_MS, ask_controller, code_and_message, wrong_answer};
 use super::codec;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::security_users::CredentialChange;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-
-/// The request has no timeout field.
-const TIMEOUT_MS: i32 = 30_000;
 
 /// Responds when the change is committed and applied on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -64,6 +61,6 @@ pub(super) fn failed(request: &AlterUserScramCredentialsRequest, error: &ApiErro
 }
 
 fn row((user, result): (String, Result<(), ApiError>)) -> AlterUserScramCredentialsResult {
-    let (code, message) = result.map_or_else(|error| (error.code.code(), error.message), |()| (0, None));
-    AlterUserScramCredentialsResult::default().with_user(user.into()).with_error_code(code).with_error_message(text(message))
+    let (code, message) = code_and_message(result);
+    AlterUserScramCredentialsResult::default().with_user(user.into()).with_error_code(code).with_error_message(message)
 }

@@ -20,13 +20,10 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use super::admin::{ask_controller, only_valid, text, wrong_answer};
+use super::admin::{TIMEOUT_MS, ask_controller, only_valid, text, wrong_answer};
 use super::codec;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-
-/// The requests for ACLs have no timeout field.
-pub(super) const TIMEOUT_MS: i32 = 30_000;
 
 /// Responds when the rules are in force on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {

@@ -10,11 +10,10 @@ use bytes::Bytes;
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::ResourceType;
-use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::admin::{ask_controller, check, only_valid, text, within_mutation_quota, wrong_answer};
+use super::admin::{ask_controller, check, code_and_message, only_valid, within_mutation_quota, wrong_answer};
 use super::codec;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, NewPartitions};
 
@@ -32,18 +31,15 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let gate = shard.gate(ctx);
     let topics =
         new_partitions(&request).map(|topic| check(&gate, ResourceType::Topic, &topic.name).map(|()| (grown(&topic), topic))).collect();
-    let validate_only = request.validate_only;
+    let (validate_only, timeout_ms) = (request.validate_only, request.timeout_ms);
     let ask =
-        async |topics| match ask_controller(shard, ctx, ControllerRequest::CreatePartitions { topics, validate_only }, request.timeout_ms)
-            .await
-        {
-            Ok(ControllerResponse::CreatePartitions(results)) => Ok(results),
-            Ok(_) => Err(wrong_answer()),
-            Err(error) => Err(error),
+        async |topics| match ask_controller(shard, ctx, ControllerRequest::CreatePartitions { topics, validate_only }, timeout_ms).await? {
+            ControllerResponse::CreatePartitions(results) => Ok(results),
+            _ => Err(wrong_answer()),
         };
     let strict = ctx.api_version >= STRICT_VERSION_MIN;
-    let outcome = Ok(only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await);
-    codec::encode(ctx, &answer(&request, &outcome))
+    let results = only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await;
+    codec::encode(ctx, &answer(&request, results))
 }
 
 fn new_partitions(request: &CreatePartitionsRequest) -> impl Iterator<Item = NewPartitions> {
@@ -58,25 +54,18 @@ fn new_partitions(request: &CreatePartitionsRequest) -> impl Iterator<Item = New
 }
 
 /// One result per name, in the order of the request; duplicate names have one result.
-fn answer(request: &CreatePartitionsRequest, outcome: &Result<Vec<Result<(), ApiError>>, ApiError>) -> CreatePartitionsResponse {
+fn answer(request: &CreatePartitionsRequest, results: Vec<Result<(), ApiError>>) -> CreatePartitionsResponse {
     let mut seen = BTreeSet::new();
-    let each_once = request.topics.iter().enumerate().filter(|(_, topic)| seen.insert(topic.name.to_string()));
-    let results = each_once.map(|(place, topic)| {
-        let result = match outcome {
-            Ok(results) => results.get(place).cloned().unwrap_or_else(|| Err(wrong_answer())),
-            Err(error) => Err(error.clone()),
-        };
-        let (code, message) = match result {
-            Ok(()) => (ErrorCode::None, None),
-            Err(error) => (error.code, error.message),
-        };
-        CreatePartitionsTopicResult::default().with_name(topic.name.clone()).with_error_code(code.code()).with_error_message(text(message))
+    let results = request.topics.iter().zip(results).filter(|(topic, _)| seen.insert(topic.name.to_string())).map(|(topic, result)| {
+        let (code, message) = code_and_message(result);
+        CreatePartitionsTopicResult::default().with_name(topic.name.clone()).with_error_code(code).with_error_message(message)
     });
     CreatePartitionsResponse::default().with_results(results.collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use coreline_wire::error_code::ErrorCode;
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
@@ -94,12 +83,13 @@ mod tests {
         let topics = new_partitions(&request).collect();
         let ask = ControllerRequest::CreatePartitions { topics, validate_only: request.validate_only };
         let ControllerResponse::CreatePartitions(results) = world.submit(&ask) else { panic!("another answer") };
-        let response = answer(&request, &Ok(results));
+        let response = answer(&request, results);
         let answered: Vec<_> = response.results.iter().map(|result| (result.name.to_string(), result.error_code)).collect();
         let want = [("a", 0), ("nope", 3), ("b", 37), ("x", 42)].map(|(name, code)| (name.to_owned(), code));
         assert_eq!(answered, want);
         assert_eq!(world.image.topic_by_name("a").map(|topic| topic.partitions.len()), Some(5));
-        let all = answer(&request, &Err(ApiError { code: ErrorCode::NotController, message: None }));
+        let failed = async |_| Err(ApiError { code: ErrorCode::NotController, message: None });
+        let all = answer(&request, futures_lite::future::block_on(only_valid(new_partitions(&request).map(Ok).collect(), failed)));
         assert!(all.results.len() == 4 && all.results.iter().all(|result| result.error_code == 41));
     }
 

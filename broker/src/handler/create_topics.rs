@@ -33,28 +33,21 @@ const CONFIGS_VERSION_MIN: i16 = 5;
 /// Cost of describing a setting, in lookup steps.
 const STEPS_OF_A_SETTING: usize = 2;
 
+type Outcome = Result<CreatedTopic, ApiError>;
+
 /// Responds when the topics exist on every shard.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: CreateTopicsRequest = codec::decode(ctx, body)?;
-    let validate_only = request.validate_only;
     let image = shard.image();
     let gate = shard.gate(ctx);
     let element = |topic: &CreatableTopic| {
         check(&gate, ResourceType::Topic, &topic.name).map(|()| (partitions(&shard.config, &image, topic), new_topic(topic)))
     };
     let topics = request.topics.iter().map(element).collect();
-    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::CreateTopics { topics, validate_only }, request.timeout_ms)
-        .await
-    {
-        Ok(ControllerResponse::CreateTopics(results)) => Ok(results),
-        Ok(_) => Err(wrong_answer()),
-        Err(error) => Err(error),
-    };
-    let strict = ctx.api_version >= STRICT_VERSION_MIN;
-    let outcome = Ok(only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await);
+    let outcomes = create(shard, ctx, topics, request.validate_only, request.timeout_ms, ctx.api_version >= STRICT_VERSION_MIN).await;
     let settings = gate.as_for(ApiKey::DescribeConfigs).quiet();
     let image = shard.image();
-    let results = results(&request, outcome);
+    let results = results(&request, outcomes);
     let mut answer = ArrayAnswer::begin(ctx, results.len());
     for (name, result) in results {
         let result = match result {
@@ -65,6 +58,23 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         answer.push(result, steps).await?;
     }
     Ok(answer.end())
+}
+
+/// Creates the topics that have no error yet, each with its number of partitions for the client's quota.
+pub(super) async fn create(
+    shard: &Shard,
+    ctx: &RequestContext,
+    topics: Vec<Result<(usize, NewTopic), ApiError>>,
+    validate_only: bool,
+    timeout_ms: i32,
+    strict: bool,
+) -> Vec<Outcome> {
+    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::CreateTopics { topics, validate_only }, timeout_ms).await?
+    {
+        ControllerResponse::CreateTopics(results) => Ok(results),
+        _ => Err(wrong_answer()),
+    };
+    only_valid(topics, async |topics| within_mutation_quota(shard, ctx, strict, topics, ask).await).await
 }
 
 /// Partitions that a request for this topic would create.
@@ -92,32 +102,12 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
 }
 
 /// One result per name, in the order of the request; duplicate names have one result.
-fn results(
-    request: &CreateTopicsRequest,
-    outcome: Result<Vec<Result<CreatedTopic, ApiError>>, ApiError>,
-) -> Vec<(TopicName, Result<CreatedTopic, ApiError>)> {
-    let mut all = Vec::with_capacity(request.topics.len());
+fn results(request: &CreateTopicsRequest, outcomes: Vec<Outcome>) -> Vec<(TopicName, Outcome)> {
     let mut seen = std::collections::BTreeSet::new();
-    for (place, topic) in request.topics.iter().enumerate() {
-        if !seen.insert(topic.name.as_str()) {
-            continue;
-        }
-        let result = match &outcome {
-            Ok(results) => results.get(place).cloned().unwrap_or_else(|| Err(wrong_answer())),
-            Err(error) => Err(error.clone()),
-        };
-        all.push((topic.name.clone(), result));
-    }
-    all
+    request.topics.iter().map(|topic| topic.name.clone()).zip(outcomes).filter(|(name, _)| seen.insert(name.clone())).collect()
 }
 
-fn respond(
-    config: &Config,
-    image: &MetadataImage,
-    name: TopicName,
-    result: Result<CreatedTopic, ApiError>,
-    version: i16,
-) -> CreatableTopicResult {
+fn respond(config: &Config, image: &MetadataImage, name: TopicName, result: Outcome, version: i16) -> CreatableTopicResult {
     match result {
         Ok(created) => {
             let configs = if version >= CONFIGS_VERSION_MIN { settings(config, image, &name, &created) } else { Vec::new() };
@@ -185,7 +175,9 @@ mod tests {
         request: &CreateTopicsRequest,
         outcome: Result<Vec<Result<CreatedTopic, ApiError>>, ApiError>,
     ) -> CreateTopicsResponse {
-        let topics = results(request, outcome).into_iter().map(|(name, result)| respond(config, image, name, result, 7));
+        let all = request.topics.iter().map(Ok).collect();
+        let outcomes = futures_lite::future::block_on(only_valid(all, async move |_| outcome));
+        let topics = results(request, outcomes).into_iter().map(|(name, result)| respond(config, image, name, result, 7));
         CreateTopicsResponse::default().with_topics(topics.collect())
     }
 

@@ -15,9 +15,9 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-use super::admin::{ask_controller, text, wrong_answer};
+use super::admin::{TIMEOUT_MS, ask_controller, text, wrong_answer};
 use super::codec;
-use super::create_acls::{TIMEOUT_MS, no_authorizer};
+use super::create_acls::no_authorizer;
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 

@@ -24,12 +24,15 @@ use coreline_wire::ids::TopicId;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 
-use super::admin::{ask_controller, text, topic_id, uuid, within_mutation_quota, wrong_answer};
+use super::admin::{ask_controller, code_and_message, topic_id, uuid, within_mutation_quota, wrong_answer};
 use super::codec;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, DeletedTopic, TopicSelector};
 
 /// First version in which an exceeded mutation quota is an error (KIP-599).
 const STRICT_VERSION_MIN: i16 = 5;
+
+/// A selector, or the result for one that is invalid or refused.
+type Asked = Result<TopicSelector, DeletedTopic>;
 
 /// Responds when the topics are deleted.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -52,7 +55,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 }
 
 /// The selector, or the result for a topic that the client may not delete. Unknown ids are answered here too, exactly like hidden ones.
-fn authorized(gate: &Gate<'_>, image: &MetadataImage, selector: TopicSelector) -> Result<TopicSelector, DeletedTopic> {
+fn authorized(gate: &Gate<'_>, image: &MetadataImage, selector: TopicSelector) -> Asked {
     let (code, name) = match &selector {
         TopicSelector::Name(name) => match gate.topic_refusal(name, false) {
             Some(_) if image.topic_id(name).is_none() && gate.sees(ResourceType::Topic, name) => {
@@ -88,25 +91,20 @@ async fn delete(
         let at_once = topics.iter().filter_map(known).filter(|topic| has_no_delay(&topic.name)).map(|topic| topic.id).collect();
         ControllerRequest::Deletion(DeletionRequest::Delete { topics, at_once, now_ms: coreline_dataplane::time::now_ms() })
     };
-    let ask = async |topics| match ask_controller(shard, ctx, request(topics), timeout_ms).await {
-        Ok(ControllerResponse::DeleteTopics(results)) => {
-            // A failed result is passed as an error, so that its quota is returned and the topic's name and id are kept.
-            Ok(results.into_iter().map(|deleted| if deleted.result.is_ok() { Ok(Ok(deleted)) } else { Ok(Err(deleted)) }).collect())
-        }
-        Ok(_) => Err(wrong_answer()),
-        Err(error) => Err(error),
+    let ask = async |topics| match ask_controller(shard, ctx, request(topics), timeout_ms).await? {
+        ControllerResponse::DeleteTopics(results) => Ok(results.into_iter().map(Ok).collect()),
+        _ => Err(wrong_answer()),
     };
-    let results: Vec<Result<Result<DeletedTopic, DeletedTopic>, ApiError>> =
-        within_mutation_quota(shard, ctx, ctx.api_version >= STRICT_VERSION_MIN, elements, ask).await?;
+    let results = within_mutation_quota(shard, ctx, ctx.api_version >= STRICT_VERSION_MIN, elements, ask).await?;
     let answered = results.into_iter().zip(&topics).map(|(result, selector)| match result {
-        Ok(Ok(deleted) | Err(deleted)) => deleted,
+        Ok(deleted) => deleted,
         Err(error) => DeletedTopic { name: known(selector).map(|topic| topic.name.to_string()), ..failed(selector, error) },
     });
     Ok(answered.collect())
 }
 
-/// The requested topics, one by one: a selector, or the result for an invalid one.
-fn asked(request: &DeleteTopicsRequest, version: i16) -> Vec<Result<TopicSelector, DeletedTopic>> {
+/// The requested topics, one by one.
+fn asked(request: &DeleteTopicsRequest, version: i16) -> Vec<Asked> {
     if version < 6 {
         return request.topic_names.iter().map(|name| Ok(TopicSelector::Name(name.to_string()))).collect();
     }
@@ -126,33 +124,27 @@ fn asked(request: &DeleteTopicsRequest, version: i16) -> Vec<Result<TopicSelecto
 }
 
 /// One result per selector, in the order of the request; duplicate topics have one result.
-fn answer(
-    asked: Vec<Result<TopicSelector, DeletedTopic>>,
-    outcome: Result<Vec<DeletedTopic>, ApiError>,
-    version: i16,
-) -> DeleteTopicsResponse {
-    let mut results = outcome.as_ref().map(|results| results.iter()).ok();
+fn answer(asked: Vec<Asked>, outcome: Result<Vec<DeletedTopic>, ApiError>, version: i16) -> DeleteTopicsResponse {
+    let mut results = outcome.map(Vec::into_iter);
     let mut seen = BTreeSet::new();
     let mut responses = Vec::with_capacity(asked.len());
     for selector in asked {
-        let deleted = match (selector, results.as_mut()) {
+        let deleted = match (selector, &mut results) {
             (Err(refused), _) => refused,
-            (Ok(selector), Some(results)) => results.next().cloned().unwrap_or_else(|| failed(&selector, wrong_answer())),
-            (Ok(selector), None) => failed(&selector, outcome.as_ref().err().cloned().unwrap_or_else(wrong_answer)),
+            (Ok(selector), Ok(results)) => results.next().unwrap_or_else(|| failed(&selector, wrong_answer())),
+            (Ok(selector), Err(error)) => failed(&selector, error.clone()),
         };
         if !seen.insert((deleted.name.clone(), deleted.id)) {
             continue;
         }
-        let (code, message) = match deleted.result {
-            Ok(()) => (ErrorCode::None, None),
-            Err(error) => (error.code.for_version(ApiKey::DeleteTopics, version), error.message),
-        };
+        let result = deleted.result.map_err(|error| ApiError { code: error.code.for_version(ApiKey::DeleteTopics, version), ..error });
+        let (code, message) = code_and_message(result);
         responses.push(
             DeletableTopicResult::default()
                 .with_name(deleted.name.map(|name| TopicName(name.into())))
                 .with_topic_id(uuid(deleted.id))
-                .with_error_code(code.code())
-                .with_error_message(text(message)),
+                .with_error_code(code)
+                .with_error_message(message),
         );
     }
     DeleteTopicsResponse::default().with_responses(responses)

@@ -16,7 +16,7 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
-use super::admin::{ask_controller, text, wrong_answer};
+use super::admin::{ask_controller, code_and_message, wrong_answer};
 use super::codec;
 use crate::controller::api::{ElectionType, Elections};
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
@@ -29,29 +29,20 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// Responds when the new leaders are active.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ElectLeadersRequest = codec::decode(ctx, body)?;
-    let outcome = match ElectionType::from_code(request.election_type) {
-        None => Err(ApiError::new(
-            ErrorCode::InvalidRequest,
-            format!("Election type {} is neither preferred nor unclean", request.election_type),
-        )),
-        Some(kind) => {
-            let topics = request
-                .topic_partitions
-                .as_ref()
-                .map(|topics| topics.iter().map(|topic| (topic.topic.to_string(), topic.partitions.clone())).collect());
-            match ask_controller(shard, ctx, ControllerRequest::ElectLeaders { kind, topics }, request.timeout_ms).await {
-                Ok(ControllerResponse::ElectLeaders(mut elections)) => {
-                    if kind == ElectionType::Preferred {
-                        wait_for_handovers(shard, &mut elections, request.timeout_ms).await;
-                    }
-                    Ok(elections)
-                }
-                Ok(_) => Err(wrong_answer()),
-                Err(error) => Err(error),
-            }
-        }
-    };
-    codec::encode(ctx, &answer(&request, outcome, ctx.api_version))
+    codec::encode(ctx, &answer(&request, elect(shard, ctx, &request).await, ctx.api_version))
+}
+
+async fn elect(shard: &Shard, ctx: &RequestContext, request: &ElectLeadersRequest) -> Result<Vec<Elections>, ApiError> {
+    let unknown = || format!("Election type {} is neither preferred nor unclean", request.election_type);
+    let kind = ElectionType::from_code(request.election_type).ok_or_else(|| ApiError::new(ErrorCode::InvalidRequest, unknown()))?;
+    let topics =
+        request.topic_partitions.as_ref().map(|all| all.iter().map(|one| (one.topic.to_string(), one.partitions.clone())).collect());
+    let answer = ask_controller(shard, ctx, ControllerRequest::ElectLeaders { kind, topics }, request.timeout_ms).await?;
+    let ControllerResponse::ElectLeaders(mut elections) = answer else { return Err(wrong_answer()) };
+    if kind == ElectionType::Preferred {
+        wait_for_handovers(shard, &mut elections, request.timeout_ms).await;
+    }
+    Ok(elections)
 }
 
 /// Waits until the leaders have handed over. A change that takes too long is reported as failed, but the leader keeps trying.
@@ -85,8 +76,8 @@ pub(super) fn answer(request: &ElectLeadersRequest, outcome: Result<Vec<Election
     });
     let results = elections.into_iter().map(|(name, results)| {
         let partition = |(index, result): (i32, Result<(), ApiError>)| {
-            let (code, message) = result.map_or_else(|error| (error.code, error.message), |()| (ErrorCode::None, None));
-            PartitionResult::default().with_partition_id(index).with_error_code(code.code()).with_error_message(text(message))
+            let (code, message) = code_and_message(result);
+            PartitionResult::default().with_partition_id(index).with_error_code(code).with_error_message(message)
         };
         ReplicaElectionResult::default()
             .with_topic(TopicName(name.into()))

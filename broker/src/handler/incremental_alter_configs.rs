@@ -11,7 +11,6 @@ use bytes::Bytes;
 use coreline_client::configs::{EFFECT_TAG, Effect};
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::runtime::blocking;
-use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::shard::Shard;
 use coreline_metadata::config::alter::{self, AlterEntry, AlterError, AlterOp};
 use coreline_metadata::config::effective::with_topic_overrides;
@@ -23,6 +22,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
+use super::admin::code_and_message;
 use super::alter_configs::{self, Plan};
 use super::broker_logger::{self, BROKER_LOGGER};
 use super::{codec, config_losses};
@@ -50,7 +50,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let responses = request.resources.into_iter().zip(results).zip(losses).map(|((asked, result), losses)| {
         let effect = (wants_effect && result.is_ok()).then(|| Effect::new(losses, unknown_names(&asked)));
         let field = effect.and_then(|effect| serde_json::to_vec(&effect).ok()).map(|json| (EFFECT_TAG, Bytes::from(json)));
-        let (code, message) = alter_configs::code_and_message(result);
+        let (code, message) = code_and_message(result);
         AlterConfigsResourceResponse::default()
             .with_unknown_tagged_fields(field.into_iter().collect())
             .with_error_code(code)
@@ -101,13 +101,8 @@ fn is_reload(config: &Config, entry: &AlterableConfig) -> Result<bool, AlterErro
 
 /// The change of each resource, or the error. Yields regularly.
 pub async fn plan(config: &Config, image: &MetadataImage, resources: &[AlterConfigsResource]) -> Vec<Plan> {
-    let doubled = alter_configs::doubled(resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())));
-    let (mut pace, mut plans) = (Pace::new(), Vec::with_capacity(resources.len()));
-    for (asked, doubled) in resources.iter().zip(doubled) {
-        plans.push(if doubled { Err(alter_configs::twice()) } else { plan_one(config, image, asked) });
-        pace.steps(alter_configs::STEPS_OF_A_RESOURCE).await;
-    }
-    plans
+    alter_configs::plan_each(resources, |asked| (asked.resource_type, asked.resource_name.as_str()), |asked| plan_one(config, image, asked))
+        .await
 }
 
 fn plan_one(config: &Config, image: &MetadataImage, asked: &AlterConfigsResource) -> Plan {

@@ -16,9 +16,9 @@ use coreline_wire::message::flexible::Flexible;
 use coreline_wire::message::streams_group_heartbeat::{InternalTopic, Status, StreamsGroupHeartbeatRequest, Topology};
 use coreline_wire::{ApiKey, ErrorCode};
 
-use super::admin::{ask_controller, check, check_group, only_valid, within_mutation_quota, wrong_answer};
+use super::admin::{check, check_group};
 use super::codec;
-use crate::controller::{ControllerRequest, ControllerResponse, NewTopic};
+use crate::controller::NewTopic;
 
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -48,13 +48,7 @@ async fn create(shard: &Shard, ctx: &RequestContext, topics: &[InternalTopic], t
     let gate = shard.gate(ctx).as_for(ApiKey::CreateTopics);
     let allowed =
         topics.iter().map(|topic| check(&gate, ResourceType::Topic, &topic.name).map(|()| (topic.partitions as usize, new_topic(topic))));
-    let ask = async |topics| match ask_controller(shard, ctx, ControllerRequest::CreateTopics { topics, validate_only: false }, timeout_ms)
-        .await?
-    {
-        ControllerResponse::CreateTopics(results) => Ok(results),
-        _ => Err(wrong_answer()),
-    };
-    let results = only_valid(allowed.collect(), async |topics| within_mutation_quota(shard, ctx, true, topics, ask).await).await;
+    let results = super::create_topics::create(shard, ctx, allowed.collect(), false, timeout_ms, true).await;
     topics.iter().zip(results).find_map(|(topic, result)| {
         let error = result.err().filter(|error| !matches!(error.code, ErrorCode::TopicAlreadyExists | ErrorCode::RequestTimedOut))?;
         Some(format!("Cannot create {}: {}", topic.name, error.message.as_deref().unwrap_or(error.code.name())))

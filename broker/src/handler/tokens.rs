@@ -10,13 +10,10 @@ use coreline_dataplane::time;
 use coreline_metadata::security_users::DelegationToken;
 use coreline_wire::error_code::ErrorCode;
 
-use super::admin::ask_controller;
+use super::admin::{TIMEOUT_MS, ask_controller};
 use crate::controller::security::{SecurityRequest, SecurityResponse};
 use crate::controller::security_tokens::TokenChange;
 use crate::controller::{ControllerRequest, ControllerResponse};
-
-/// The requests have no timeout field.
-const TIMEOUT_MS: i32 = 30_000;
 
 /// The first version of the responses that name who has asked for a token.
 pub(super) const REQUESTER_VERSION: i16 = 3;

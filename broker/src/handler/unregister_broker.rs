@@ -5,15 +5,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
-use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use super::admin::{ask_controller, text, wrong_answer};
+use super::admin::{TIMEOUT_MS, ask_controller, code_and_message, wrong_answer};
 use super::codec;
-use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
-
-/// The request has no timeout field.
-const TIMEOUT_MS: i32 = 30_000;
+use crate::controller::{ControllerRequest, ControllerResponse};
 
 /// Responds when the registration is removed.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -24,10 +20,6 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         Ok(_) => Err(wrong_answer()),
         Err(error) => Err(error),
     };
-    codec::encode(ctx, &answer(outcome))
-}
-
-fn answer(outcome: Result<(), ApiError>) -> UnregisterBrokerResponse {
-    let (code, message) = outcome.map_or_else(|error| (error.code, error.message), |()| (ErrorCode::None, None));
-    UnregisterBrokerResponse::default().with_error_code(code.code()).with_error_message(text(message))
+    let (code, message) = code_and_message(outcome);
+    codec::encode(ctx, &UnregisterBrokerResponse::default().with_error_code(code).with_error_message(message))
 }
