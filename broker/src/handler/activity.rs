@@ -2,22 +2,20 @@
 //!
 //! A topic or a group needs Describe on it, and the sum of all topics Describe on the cluster.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
+use coreline_dataplane::runtime::ShardId;
 use coreline_dataplane::runtime::yield_budget::Pace;
-use coreline_dataplane::runtime::{ShardId, blocking};
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_health::activity::Subject;
 use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
 use coreline_wire::error_code::ErrorCode;
 
+use super::describe_cluster::{Field, encoded};
+
 /// Enough for the longest group id.
 const QUESTION_BYTES_MAX: usize = 64 << 10;
 
-/// The content of the field, or the error of the response.
-pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Field {
     let subject: Subject = serde_json::from_slice(&question[..question.len().min(QUESTION_BYTES_MAX)])
         .map_err(|error| (ErrorCode::InvalidRequest, format!("invalid question about rates and lags: {error}")))?;
     let refusal = match &subject {
@@ -41,6 +39,5 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
         }
         pace.step().await;
     }
-    let activity = Arc::new(*activity);
-    Ok(blocking::compute_soon(move || serde_json::to_vec(&*activity).expect("it has only texts and numbers")).await.into())
+    Ok(encoded(*activity).await)
 }

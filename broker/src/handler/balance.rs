@@ -2,18 +2,16 @@
 //!
 //! It needs Describe on the cluster. Moves of topics that the client may not describe are listed without their topic.
 
-use bytes::Bytes;
 use coreline_dataplane::runtime::ShardId;
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
-use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 
-/// The content of the field, or the error of the response.
-pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>) -> Result<Bytes, (ErrorCode, String)> {
-    if !gate.sees(ResourceType::Cluster, CLUSTER_NAME) {
-        return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
-    }
+use super::describe_cluster::{Field, check_describes};
+
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>) -> Field {
+    check_describes(gate)?;
     let Ok(ShardReply::Balance(Some(mut status))) = shard.mesh.call(ShardId::METADATA, ShardRequest::Balance).await else {
         return Err((ErrorCode::RequestTimedOut, "the controller does not answer".into()));
     };

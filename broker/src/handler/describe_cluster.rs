@@ -33,6 +33,9 @@ use super::codec;
 const ENDPOINT_BROKER: i8 = 1;
 const ENDPOINT_CONTROLLER: i8 = 2;
 
+/// The content of a tagged field, or the error of the response.
+pub(super) type Field = Result<Bytes, (ErrorCode, String)>;
+
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeClusterRequest = codec::decode(ctx, body)?;
@@ -67,18 +70,28 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if request.unknown_tagged_fields.contains_key(&inspect::TAG)
         && let Some(collect) = shard.inspector.get().filter(|_| ctx.principal().is_operator())
     {
-        let files = Arc::new(collect(Rc::clone(shard)).await);
-        let json = blocking::compute_soon(move || serde_json::to_vec(&*files).expect("it has only texts")).await;
-        response.unknown_tagged_fields.insert(inspect::TAG, json.into());
+        response.unknown_tagged_fields.insert(inspect::TAG, encoded(collect(Rc::clone(shard)).await).await);
     }
     codec::encode(ctx, &response)
 }
 
-fn with_field(response: DescribeClusterResponse, tag: i32, answer: Result<Bytes, (ErrorCode, String)>) -> DescribeClusterResponse {
+fn with_field(response: DescribeClusterResponse, tag: i32, answer: Field) -> DescribeClusterResponse {
     match answer {
         Ok(json) => response.with_unknown_tagged_field(tag, json),
         Err((code, message)) => response.with_error_code(code.code()).with_error_message(Some(message.into())),
     }
+}
+
+/// Refuses a client that may not describe the cluster.
+pub(super) fn check_describes(gate: &Gate<'_>) -> Result<(), (ErrorCode, String)> {
+    let refusal = || (ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".to_owned());
+    if gate.sees(ResourceType::Cluster, CLUSTER_NAME) { Ok(()) } else { Err(refusal()) }
+}
+
+/// Encodes a field that may be long, on another thread.
+pub(super) async fn encoded(content: impl serde::Serialize + Send + Sync + 'static) -> Bytes {
+    let content = Arc::new(content);
+    blocking::compute_soon(move || serde_json::to_vec(&*content).expect("it has only texts and numbers")).await.into()
 }
 
 /// The content of the tagged field. Topics that the client may not describe count, but are not named.

@@ -3,26 +3,19 @@
 //! It needs Describe on the cluster. Requests to topics that the client may not describe count, but show neither topic nor sender.
 //! So a question about one topic needs Describe on it, and one about a client alone needs Describe on all topics.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use coreline_dataplane::runtime::blocking;
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::node::{host_check, latency};
 use coreline_health::latency::samples::{Question, Scope};
-use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 
-use super::describe_cluster::hidden;
+use super::describe_cluster::{Field, check_describes, encoded, hidden};
 
 const QUESTION_BYTES_MAX: usize = 2048;
 
-/// The content of the field, or the error of the response.
-pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
-    if !gate.sees(ResourceType::Cluster, CLUSTER_NAME) {
-        return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
-    }
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Field {
+    check_describes(gate)?;
     let question = &question[..question.len().min(QUESTION_BYTES_MAX)];
     let invalid = |error| (ErrorCode::InvalidRequest, format!("invalid window of latency samples: {error}"));
     let Question { window, with_host_check } = serde_json::from_slice(question).map_err(invalid)?;
@@ -38,8 +31,7 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
             (slow.topic, slow.partition, slow.client, slow.user, slow.address) = Default::default();
         }
     }
-    let samples = Arc::new(samples);
-    Ok(blocking::compute_soon(move || serde_json::to_vec(&*samples).expect("it has only texts and numbers")).await.into())
+    Ok(encoded(samples).await)
 }
 
 async fn check(shard: &Shard, gate: &Gate<'_>, scope: &Scope) -> Result<(), (ErrorCode, String)> {

@@ -3,11 +3,9 @@
 //! It needs Describe on the cluster. Topics that the client may not describe count, but are not named.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use bytes::Bytes;
+use coreline_dataplane::runtime::ShardId;
 use coreline_dataplane::runtime::yield_budget::Pace;
-use coreline_dataplane::runtime::{ShardId, blocking};
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_health::rack_loss::{Case, Fate, Harm, Outlook, Replica};
@@ -16,15 +14,14 @@ use coreline_metadata::config::promise::Promise;
 use coreline_metadata::disks::Disks;
 use coreline_metadata::racks::RackRules;
 use coreline_wire::TopicPartition;
-use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
-/// The content of the field, or the error of the response.
-pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
-    if !gate.sees(ResourceType::Cluster, CLUSTER_NAME) {
-        return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
-    }
+use super::describe_cluster::{Field, check_describes, encoded};
+
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Field {
+    check_describes(gate)?;
     let voters = voters(shard).await?;
     let image = shard.image();
     let racks = BTreeSet::from_iter(image.brokers().filter_map(|node| node.rack.as_deref()));
@@ -41,8 +38,7 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> R
     let has_quorum = 2 * voters_left.len() > voters.len();
     let mut outlook = Outlook { rack: rack.to_owned(), nodes, voters, voters_left, has_quorum, ..Outlook::default() };
     add_partitions(&mut outlook, &image, gate).await;
-    let outlook = Arc::new(outlook);
-    Ok(blocking::compute_soon(move || serde_json::to_vec(&*outlook).expect("it has only texts and numbers")).await.into())
+    Ok(encoded(outlook).await)
 }
 
 /// Without a controller this node's metadata may be out of date, and so would the answer be.

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use coreline_dataplane::runtime::{ShardId, clock};
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
@@ -18,6 +17,8 @@ use coreline_tuning::prove::disk::DiskFile;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 use futures_channel::oneshot;
+
+use super::describe_cluster::Field;
 
 /// For the flushes, and again for the appends.
 const DISK_TIME: Duration = Duration::from_secs(1);
@@ -50,8 +51,7 @@ impl Drop for Turn {
     }
 }
 
-/// The content of the field, or the error of the response.
-pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Field {
     if !gate.alters_cluster() {
         return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Alter on the cluster".into()));
     }

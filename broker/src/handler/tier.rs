@@ -2,7 +2,6 @@
 //!
 //! The report needs Describe on the cluster, and has only the topics that the client may describe. A claim needs Alter on the cluster.
 
-use bytes::Bytes;
 use coreline_dataplane::runtime::blocking;
 use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::security::gate::Gate;
@@ -11,17 +10,16 @@ use coreline_tier::Flaw;
 use coreline_tier::entry::Entry;
 use coreline_tier::report::{Question, Report, SUSPECTS_MAX, TieredTopic};
 use coreline_wire::TopicPartition;
-use coreline_wire::acl::{CLUSTER_NAME, ResourceType};
+use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 
-/// The content of the field, or the error of the response.
-pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Result<Bytes, (ErrorCode, String)> {
-    let question = serde_json::from_slice(question)
-        .map_err(|error| (ErrorCode::InvalidRequest, format!("the question is not understood: {error}")))?;
-    if !gate.sees(ResourceType::Cluster, CLUSTER_NAME) {
-        return Err((ErrorCode::ClusterAuthorizationFailed, "it needs Describe on the cluster".into()));
-    }
+use super::describe_cluster::{Field, check_describes};
+
+pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Field {
+    let unclear = |error| (ErrorCode::InvalidRequest, format!("the question is not understood: {error}"));
+    let question = serde_json::from_slice(question).map_err(unclear)?;
+    check_describes(gate)?;
     let tiering = shard.partitions.tiering();
     let refusal = |flaw: Flaw| (ErrorCode::InvalidRequest, flaw.to_string());
     let (sees, mut newer) = (|topic: &str| gate.sees(ResourceType::Topic, topic), Vec::new());
