@@ -17,20 +17,18 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
+use super::admin::text;
 use super::codec;
 use super::create_acls::no_authorizer;
+use crate::controller::ApiError;
 
 /// Responds from this shard's metadata image.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: DescribeAclsRequest = codec::decode(ctx, body)?;
-    let failed = |code: ErrorCode, message: &str| {
-        codec::encode(
-            ctx,
-            &DescribeAclsResponse::default().with_error_code(code.code()).with_error_message(Some(message.to_owned().into())),
-        )
-    };
+    let failed =
+        |error: ApiError| DescribeAclsResponse::default().with_error_code(error.code.code()).with_error_message(text(error.message));
     if let Some(error) = no_authorizer(shard, ctx) {
-        return failed(error.code, &error.message.unwrap_or_default());
+        return codec::encode(ctx, &failed(error));
     }
     let filter = AclFilter {
         resource: request.resource_type_filter,
@@ -42,7 +40,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         permission: request.permission_type,
     };
     if !filter.is_known() {
-        return failed(ErrorCode::InvalidRequest, "The filter has an unknown code.");
+        return codec::encode(ctx, &failed(ApiError::new(ErrorCode::InvalidRequest, "The filter has an unknown code.")));
     }
     let (image, mut pace) = (shard.image(), Pace::new());
     let selected: Vec<&Acl> = image.security.acls.select(&filter).collect();

@@ -63,23 +63,15 @@ fn result(
     asked: &DescribeConfigsResource,
     stranger: Option<i8>,
 ) -> DescribeConfigsResult {
-    let result = about(asked);
-    if let Some(kind) = stranger {
-        let message = format!("Resources of type {kind} have no settings");
-        return result.with_error_code(ErrorCode::InvalidRequest.code()).with_error_message(Some(message.into()));
-    }
-    if asked.resource_type == BROKER_LOGGER {
-        return match broker_logger::describe(config, &asked.resource_name, asked.configuration_keys.as_deref()) {
-            Ok(levels) => result.with_error_message(Some(StrBytes::default())).with_configs(levels),
-            Err(error) => result.with_error_code(error.code.code()).with_error_message(Some(error.message.into())),
-        };
-    }
-    match describe_resource(config, image, asked) {
-        Ok(described) => {
-            let show = |d: DescribedConfig| entry(d, request.include_synonyms, request.include_documentation);
-            result.with_error_message(Some(StrBytes::default())).with_configs(described.into_iter().map(show).collect())
-        }
-        Err(error) => result.with_error_code(error.code.code()).with_error_message(Some(error.message.into())),
+    let show = |d: DescribedConfig| entry(d, request.include_synonyms, request.include_documentation);
+    let configs = match (stranger, asked.resource_type) {
+        (Some(kind), _) => Err(AlterError::new(ErrorCode::InvalidRequest, format!("Resources of type {kind} have no settings"))),
+        (None, BROKER_LOGGER) => broker_logger::describe(config, &asked.resource_name, asked.configuration_keys.as_deref()),
+        (None, _) => describe_resource(config, image, asked).map(|described| described.into_iter().map(show).collect()),
+    };
+    match configs {
+        Ok(configs) => about(asked).with_error_message(Some(StrBytes::default())).with_configs(configs),
+        Err(error) => about(asked).with_error_code(error.code.code()).with_error_message(Some(error.message.into())),
     }
 }
 

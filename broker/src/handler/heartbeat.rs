@@ -17,16 +17,13 @@ use super::codec;
 /// Processes a heartbeat.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: HeartbeatRequest = codec::decode(ctx, body)?;
-    let is_allowed = shard.gate(ctx).group(&request.group_id);
-    let error = if is_allowed { shard.groups.heartbeat(to_coordinator(&request)).await } else { ErrorCode::GroupAuthorizationFailed };
-    codec::encode(ctx, &HeartbeatResponse::default().with_error_code(error.code()))
-}
-
-fn to_coordinator(request: &HeartbeatRequest) -> Heartbeat {
-    Heartbeat {
+    let heartbeat = Heartbeat {
         group_id: request.group_id.to_string(),
         generation_id: request.generation_id,
         member_id: request.member_id.to_string(),
-        instance_id: request.group_instance_id.as_ref().map(|id| id.to_string()),
-    }
+        instance_id: request.group_instance_id.map(|id| id.to_string()),
+    };
+    let is_allowed = shard.gate(ctx).group(&heartbeat.group_id);
+    let error = if is_allowed { shard.groups.heartbeat(heartbeat).await } else { ErrorCode::GroupAuthorizationFailed };
+    codec::encode(ctx, &HeartbeatResponse::default().with_error_code(error.code()))
 }

@@ -36,8 +36,6 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     };
     let (id, epoch) = answer.map_or((-1, -1), |producer| (producer.id.get(), producer.epoch.get()));
     let error = answer.err().unwrap_or_default().for_version(ApiKey::InitProducerId, ctx.api_version);
-    codec::encode(
-        ctx,
-        &InitProducerIdResponse::default().with_error_code(error.code()).with_producer_id(id.into()).with_producer_epoch(epoch),
-    )
+    let response = InitProducerIdResponse::default().with_error_code(error.code());
+    codec::encode(ctx, &response.with_producer_id(id.into()).with_producer_epoch(epoch))
 }

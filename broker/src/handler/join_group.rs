@@ -51,8 +51,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 /// The reason, truncated to the maximum length of Kafka's clients.
 pub(super) fn reason_for_log(reason: &str) -> &str {
     const REASON_BYTES_MAX: usize = 255;
-    let end = (0..=REASON_BYTES_MAX.min(reason.len())).rev().find(|end| reason.is_char_boundary(*end));
-    &reason[..end.unwrap_or(0)]
+    &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)]
 }
 
 fn to_coordinator(ctx: &RequestContext, request: JoinGroupRequest) -> JoinGroup {

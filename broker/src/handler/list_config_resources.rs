@@ -16,11 +16,11 @@ use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
+use super::broker_logger::BROKER_LOGGER;
 use super::codec;
 
 const TOPIC: i8 = ConfigResourceKind::Topic as i8;
 const BROKER: i8 = ConfigResourceKind::Broker as i8;
-const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = ConfigResourceKind::ClientMetrics as i8;
 const GROUP: i8 = ConfigResourceKind::Group as i8;
 

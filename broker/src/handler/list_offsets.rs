@@ -15,7 +15,6 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use coreline_dataplane::error::HandlerError;
 use coreline_dataplane::partition::messages::{OffsetFound, OffsetQuery, PartitionReply, PartitionRequest};
 use coreline_dataplane::partition::read::lookup::marker;
 use coreline_dataplane::request::{HandlerResult, RequestContext};
@@ -87,7 +86,14 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         }
     }
     drop(seen);
-    ask(shard, parts, &mut outcomes, &mut pace).await?;
+    let shares = route::split_among(parts, &shard.owners);
+    pace.steps(outcomes.len() / 2).await;
+    for (places, reply) in ask::send(shard, shares, PartitionRequest::ListOffsets).await?.answers().await? {
+        if let PartitionReply::Offsets(found) = reply {
+            route::gather(&mut outcomes, &places, found);
+            pace.steps(places.len() / 2).await;
+        }
+    }
     let outcomes_len = outcomes.len();
     let mut outcomes = outcomes.into_iter();
     // A duplicate partition has one result.
@@ -115,21 +121,4 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     pace.steps(outcomes_len / 2).await;
     codec::encode(ctx, &response)
-}
-
-async fn ask(
-    shard: &Rc<Shard>,
-    parts: Vec<(usize, TopicPartition, OffsetQuery)>,
-    outcomes: &mut [Option<OffsetFound>],
-    pace: &mut Pace,
-) -> Result<(), HandlerError> {
-    let shares = route::split_among(parts, &shard.owners);
-    pace.steps(outcomes.len() / 2).await;
-    for (places, reply) in ask::send(shard, shares, PartitionRequest::ListOffsets).await?.answers().await? {
-        if let PartitionReply::Offsets(found) = reply {
-            route::gather(outcomes, &places, found);
-            pace.steps(places.len() / 2).await;
-        }
-    }
-    Ok(())
 }

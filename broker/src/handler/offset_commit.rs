@@ -43,7 +43,7 @@ pub(super) struct Asked<K> {
 }
 
 /// Per topic, its key, and each partition with the error that was decided here, if any.
-type Decided<K> = Vec<(K, Vec<(i32, Option<ErrorCode>)>)>;
+pub(super) type Decided<K> = Vec<(K, Vec<(i32, Option<ErrorCode>)>)>;
 
 /// The result of each partition, by topic.
 pub(super) type Outcomes<K> = Vec<(K, Vec<(i32, ErrorCode)>)>;
@@ -112,9 +112,7 @@ fn asked(request: OffsetCommitRequest, version: i16) -> (OffsetCommit, Vec<Asked
         instance_id: request.group_instance_id.map(|id| id.to_string()),
         retention_ms: request.retention_time_ms,
         reports_missing_group: version >= MISSING_GROUP_VERSION,
-        topics: Vec::new(),
-        transaction: None,
-        is_import: false,
+        ..OffsetCommit::default()
     };
     (group, topics.collect())
 }
@@ -139,9 +137,7 @@ pub(super) fn asked_by_id(request: by_id::OffsetCommitRequest, image: &MetadataI
         instance_id: request.group_instance_id,
         retention_ms: -1,
         reports_missing_group: true,
-        topics: Vec::new(),
-        transaction: None,
-        is_import: false,
+        ..OffsetCommit::default()
     };
     (group, topics.collect())
 }
@@ -176,7 +172,7 @@ fn to_coordinator<K>(group: OffsetCommit, asked: Vec<Asked<K>>, find: impl Fn(&s
 
 /// Combines the coordinator's results, which are in the order of its request, with those decided here. Topics without partitions are
 /// omitted.
-fn merge<K>(decided: Decided<K>, answer: CommitAnswer) -> Outcomes<K> {
+pub(super) fn merge<K>(decided: Decided<K>, answer: CommitAnswer) -> Outcomes<K> {
     let mut answered = answer.topics.into_iter().flat_map(|(_, partitions)| partitions);
     let mut outcome = |(partition, error): (i32, Option<ErrorCode>)| {
         (partition, error.unwrap_or_else(|| answered.next().map_or(ErrorCode::UnknownServerError, |(_, error)| error)))

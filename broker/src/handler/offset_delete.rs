@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use coreline_coordinator::messages::{OffsetDelete, OffsetDeleteAnswer};
+use coreline_coordinator::messages::{CommitAnswer, OffsetDelete, OffsetDeleteAnswer};
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
@@ -15,9 +15,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicN
 
 use super::admin::announce;
 use super::codec;
-
-/// Per topic, its name, and each partition with the error that was decided here, if any.
-type Decided = Vec<(TopicName, Vec<(i32, Option<ErrorCode>)>)>;
+use super::offset_commit::{Decided, merge};
 
 /// Deletes offsets of a group.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
@@ -39,7 +37,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     codec::encode(ctx, &respond(decided, answer))
 }
 
-fn to_coordinator(request: OffsetDeleteRequest, exists: impl Fn(&str, i32) -> bool) -> (OffsetDelete, Decided) {
+fn to_coordinator(request: OffsetDeleteRequest, exists: impl Fn(&str, i32) -> bool) -> (OffsetDelete, Decided<TopicName>) {
     let mut topics = Vec::new();
     let mut decided = Decided::new();
     for topic in request.topics {
@@ -52,26 +50,17 @@ fn to_coordinator(request: OffsetDeleteRequest, exists: impl Fn(&str, i32) -> bo
     (OffsetDelete { group_id: request.group_id.to_string(), topics }, decided)
 }
 
-/// Combines the coordinator's results, which are in the order of its request, with those decided here.
-fn respond(decided: Decided, answer: OffsetDeleteAnswer) -> OffsetDeleteResponse {
+fn respond(decided: Decided<TopicName>, answer: OffsetDeleteAnswer) -> OffsetDeleteResponse {
     if !answer.error.is_ok() {
         return OffsetDeleteResponse::default().with_error_code(answer.error.code());
     }
-    let mut answered = answer.topics.into_iter().flat_map(|(_, partitions)| partitions);
-    let mut topics = Vec::with_capacity(decided.len());
-    for (name, partitions) in decided {
-        let mut outcomes = Vec::with_capacity(partitions.len());
-        for (partition, error) in partitions {
-            let error = error.unwrap_or_else(|| answered.next().map_or(ErrorCode::UnknownServerError, |(_, error)| error));
-            outcomes.push(OffsetDeleteResponsePartition::default().with_partition_index(partition).with_error_code(error.code()));
-        }
-        // As in Kafka, topics without partitions are omitted.
-        if outcomes.is_empty() {
-            continue;
-        }
-        topics.push(OffsetDeleteResponseTopic::default().with_name(name).with_partitions(outcomes));
-    }
-    OffsetDeleteResponse::default().with_topics(topics)
+    let partition = |(index, error): (i32, ErrorCode)| {
+        OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(error.code())
+    };
+    let topics = merge(decided, CommitAnswer { topics: answer.topics }).into_iter().map(|(name, partitions)| {
+        OffsetDeleteResponseTopic::default().with_name(name).with_partitions(partitions.into_iter().map(partition).collect())
+    });
+    OffsetDeleteResponse::default().with_topics(topics.collect())
 }
 
 #[cfg(test)]

@@ -20,10 +20,7 @@ use super::get_telemetry_subscriptions::{COMPRESSION_TYPES, with_client};
 /// Responds when the metrics are stored.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: PushTelemetryRequest = codec::decode(ctx, body)?;
-    let code = match take(shard, ctx, &request) {
-        Ok(()) => ErrorCode::None,
-        Err(code) => code,
-    };
+    let code = take(shard, ctx, &request).err().unwrap_or(ErrorCode::None);
     codec::encode(ctx, &PushTelemetryResponse::default().with_error_code(code.code()))
 }
 

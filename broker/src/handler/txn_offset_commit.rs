@@ -36,6 +36,9 @@ use super::transactions::producer;
 /// First version that adds the partition.
 const ADDING_VERSION: i16 = 5;
 
+/// A transactional id and its producer.
+type Writer<'a> = (&'a str, Producer);
+
 /// Commits the offsets. They count when the transaction is committed.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     if ctx.api_version >= by_id::VERSION {
@@ -62,13 +65,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     codec::encode(ctx, &respond(commit(shard, ctx, writer, group, topics.collect()).await))
 }
 
-async fn commit<K>(
-    shard: &Rc<Shard>,
-    ctx: &RequestContext,
-    writer: (&str, Producer),
-    group: OffsetCommit,
-    topics: Vec<Asked<K>>,
-) -> Outcomes<K> {
+async fn commit<K>(shard: &Rc<Shard>, ctx: &RequestContext, writer: Writer<'_>, group: OffsetCommit, topics: Vec<Asked<K>>) -> Outcomes<K> {
     if let Some(error) = shard.gate(ctx).refusal(ResourceType::TransactionalId, writer.0) {
         return topics.into_iter().map(|topic| (topic.key, topic.partitions.iter().map(|p| (p.partition, error)).collect())).collect();
     }
@@ -86,12 +83,7 @@ async fn commit<K>(
 }
 
 /// The transaction coordinator's word that the group's partition is part of the transaction.
-async fn permit(
-    shard: &Rc<Shard>,
-    group_id: &str,
-    (transactional_id, producer): (&str, Producer),
-    adds: bool,
-) -> Result<Permit, ErrorCode> {
+async fn permit(shard: &Rc<Shard>, group_id: &str, (transactional_id, producer): Writer<'_>, adds: bool) -> Result<Permit, ErrorCode> {
     if group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
