@@ -60,7 +60,7 @@ pub(super) fn answer(
                 .with_error_code(code)
                 .with_error_message(message)
         });
-        ReassignableTopicResponse::default().with_name(topic.name).with_partitions(partitions)
+        ReassignableTopicResponse::default().with_name(topic.name).with_partitions(partitions.collect())
     });
     response.with_responses(topics.collect())
 }

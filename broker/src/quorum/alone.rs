@@ -21,7 +21,7 @@ use super::member::{Progress, QuorumStatus};
 use super::runtime::QuorumRuntime;
 use super::state_machine::StateMachine;
 use super::store::LogStore;
-use super::types::{Entry, LogId, Membership, Payload, RecordBatch, Vote};
+use super::types::{Entry, LogId, Membership, Payload, RecordBatch, Vote, count};
 
 /// The only writer of the log.
 pub(super) struct Alone<D: Disk> {
@@ -68,7 +68,7 @@ impl<D: Disk> Alone<D> {
         let mut store = alone.store.lock().await;
         store.save_committed(log.last()).await?;
         if log.last().is_none() {
-            let members = Membership::new(vec![BTreeSet::from([node])], BTreeMap::from([(node, BasicNode::new(&config.address))]));
+            let members = Membership::new(vec![BTreeSet::from([node])], BTreeMap::from([(node, BasicNode::default())]));
             alone.commit(&mut store, 0, EntryPayload::Membership(members.map_err(io::Error::other)?)).await?;
         }
         if found != Some(vote) {
@@ -164,9 +164,4 @@ impl<D: Disk> Alone<D> {
     fn fail(&self, error: &dyn std::fmt::Display) -> QuorumError {
         QuorumError::Failed(self.failure.get_or_init(|| error.to_string()).clone())
     }
-}
-
-/// Number of entries up to and with `last`.
-fn count(last: Option<LogId>) -> u64 {
-    last.map_or(0, |last| last.index + 1)
 }

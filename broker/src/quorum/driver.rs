@@ -15,7 +15,7 @@ use std::time::Duration;
 use coreline_dataplane::purgatory::Watermark;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataDelta, MetadataImage};
-use coreline_storage::error::StorageError;
+use coreline_storage::error::{StorageError, StorageResult};
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 use futures_util::future::LocalBoxFuture;
@@ -23,7 +23,6 @@ use openraft::errors::Fatal;
 use openraft::{Raft, SnapshotPolicy};
 
 use super::alone::Alone;
-use super::disk_full_retry::DiskFullRetry;
 use super::log_file::LogFileConfig;
 use super::mark::{Mark, shorter_than_mark};
 use super::state_machine::{MetadataState, Snapshots, StateMachine};
@@ -35,8 +34,6 @@ use super::types::{LogId, Membership, QuorumTypes, RecordBatch};
 pub struct QuorumConfig {
     /// This node.
     pub node_id: BrokerId,
-    /// Address of this node for other voters, stored in the membership.
-    pub address: String,
     /// A snapshot is made after this many log entries.
     pub snapshot_entries: u64,
     /// A snapshot is made after this many bytes of log.
@@ -57,7 +54,6 @@ impl QuorumConfig {
     pub fn new(node_id: BrokerId, salt: u64) -> QuorumConfig {
         QuorumConfig {
             node_id,
-            address: String::new(),
             snapshot_entries: 1_000,
             snapshot_bytes: 16 * 1024 * 1024,
             log: LogFileConfig::default(),
@@ -126,6 +122,7 @@ pub(super) enum Writer<D: Disk> {
 }
 
 /// The running quorum. Clones share it.
+#[derive(Clone)]
 pub struct QuorumHandle<D: Disk> {
     pub(super) writer: Writer<D>,
     pub(super) state: MetadataState,
@@ -135,29 +132,10 @@ pub struct QuorumHandle<D: Disk> {
     pub(super) snapshot_bytes: u64,
     pub(super) snapshots: Rc<Snapshots<D>>,
     pub(super) mark: Mark<D>,
-    pub(super) retry: DiskFullRetry,
     /// In a cluster: the quorum epoch in which the next submission is decided.
     pub(super) deciding_in: Rc<Cell<u64>>,
     /// The last quorum epoch whose leader has told this member that it hands over.
     pub(super) handed_over_in: Rc<Cell<Option<u64>>>,
-}
-
-impl<D: Disk> Clone for QuorumHandle<D> {
-    fn clone(&self) -> Self {
-        QuorumHandle {
-            writer: self.writer.clone(),
-            handed_over_in: Rc::clone(&self.handed_over_in),
-            state: self.state.clone(),
-            log: self.log.clone(),
-            bytes_written: Rc::clone(&self.bytes_written),
-            bytes_at_snapshot: Rc::clone(&self.bytes_at_snapshot),
-            snapshot_bytes: self.snapshot_bytes,
-            snapshots: Rc::clone(&self.snapshots),
-            mark: self.mark.clone(),
-            retry: self.retry.clone(),
-            deciding_in: Rc::clone(&self.deciding_in),
-        }
-    }
 }
 
 impl<D: Disk> QuorumHandle<D> {
@@ -170,47 +148,55 @@ impl<D: Disk> QuorumHandle<D> {
     pub async fn start(disk: D, dir: &Path, config: QuorumConfig) -> Result<QuorumHandle<D>, QuorumError> {
         let node =
             u64::try_from(config.node_id.get()).map_err(|_| QuorumError::Failed(format!("node id {} is negative", config.node_id)))?;
-        let mut store = LogStore::open(disk.clone(), dir, node, config.salt, config.log).await?;
-        let machine = StateMachine::open(disk.clone(), dir).await?;
-        let (log, state, retry) = (store.reader(), machine.state(), machine.disk_full_retry());
-        store.set_disk_full_retry(retry.clone());
-        let snapshots = Rc::clone(&machine.snapshots);
-        store.home = Rc::clone(&snapshots.home);
+        let (store, machine) = open(&disk, dir, node, &config).await?;
+        let log = store.reader();
         let members = newest_membership(&log, &machine);
         if members.as_ref().is_some_and(|members| members.nodes().count() > 1) {
             return Err(QuorumError::Failed(format!("{} is the metadata log of a cluster: start the node with --join", dir.display())));
         }
         check_together(dir, &log, &machine, true)?;
-        let bytes_written = store.bytes_written();
 
         let fresh = log.with(|content| content.vote.is_none() && content.last().is_none());
         if let Some(why) = config.founded.as_ref().filter(|_| fresh) {
             return Err(StorageError::corrupt(dir, None, why.clone()).into());
         }
-        let (mark, durable) = Mark::open_in(Rc::clone(&snapshots.home), disk, dir).await?;
+        let (mark, durable) = Mark::open(Rc::clone(&store.home), disk, dir).await?;
         if log.last().map_or(0, |last| last.index) < durable {
             return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
         }
         if !fresh && !members.is_some_and(|members| members.voter_ids().eq([node])) {
             return Err(StorageError::corrupt(dir, None, format!("the metadata log does not name node {node} as its voter")).into());
         }
-        let alone = Alone::start(node, store, machine, &config).await.map_err(|error| QuorumError::Failed(error.to_string()))?;
-        let handle = QuorumHandle {
-            writer: Writer::Alone(alone),
-            handed_over_in: Rc::default(),
-            state,
-            log,
-            bytes_written,
-            bytes_at_snapshot: Rc::new(Cell::new(0)),
-            snapshot_bytes: config.snapshot_bytes,
-            snapshots,
-            mark,
-            retry,
-            deciding_in: Rc::default(),
+        let start = async |store, machine| match Alone::start(node, store, machine, &config).await {
+            Ok(alone) => Ok(Writer::Alone(alone)),
+            Err(error) => Err(QuorumError::Failed(error.to_string())),
         };
+        let handle = QuorumHandle::over(store, machine, mark, &config, start).await?;
         handle.mark.reached(handle.state.last_applied());
         handle.state.set_controller(config.node_id);
         Ok(handle)
+    }
+
+    /// The handle of the writer that `start` makes of the opened files.
+    pub(super) async fn over(
+        store: LogStore<D>,
+        machine: StateMachine<D>,
+        mark: Mark<D>,
+        config: &QuorumConfig,
+        start: impl AsyncFnOnce(LogStore<D>, StateMachine<D>) -> Result<Writer<D>, QuorumError>,
+    ) -> Result<QuorumHandle<D>, QuorumError> {
+        Ok(QuorumHandle {
+            state: machine.state(),
+            log: store.reader(),
+            bytes_written: Rc::clone(&store.bytes_written),
+            bytes_at_snapshot: Rc::default(),
+            snapshot_bytes: config.snapshot_bytes,
+            snapshots: Rc::clone(&machine.snapshots),
+            mark,
+            deciding_in: Rc::default(),
+            handed_over_in: Rc::default(),
+            writer: start(store, machine).await?,
+        })
     }
 
     /// The applied image, shared with its readers.
@@ -297,12 +283,12 @@ impl<D: Disk> MetadataLog for QuorumHandle<D> {
     }
 
     fn wait_for_room(&self, waits: bool) {
-        self.retry.set(waits);
+        self.snapshots.retry.set(waits);
     }
 
     fn shutdown(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async {
-            self.retry.set(false);
+            self.snapshots.retry.set(false);
             match &self.writer {
                 Writer::Alone(alone) => alone.shutdown().await,
                 Writer::Member(raft) => {
@@ -314,6 +300,19 @@ impl<D: Disk> MetadataLog for QuorumHandle<D> {
             self.mark.write().await;
         })
     }
+}
+
+/// Opens the log and the snapshot, which wait for room and move to another disk together.
+pub(super) async fn open<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    member: u64,
+    config: &QuorumConfig,
+) -> StorageResult<(LogStore<D>, StateMachine<D>)> {
+    let mut store = LogStore::open(disk.clone(), dir, member, config.salt, config.log).await?;
+    let machine = StateMachine::open(disk.clone(), dir).await?;
+    (store.retry, store.home) = (machine.snapshots.retry.clone(), Rc::clone(&machine.snapshots.home));
+    Ok((store, machine))
 }
 
 pub(super) fn library_config(config: &QuorumConfig) -> Result<openraft::Config, QuorumError> {

@@ -73,9 +73,7 @@ pub fn encode(out: &mut Vec<u8>, sequence: u64, salt: u64, body: &FrameBody) {
     let start = out.len();
     debug_assert!(start.is_multiple_of(BLOCK_BYTES), "a frame must begin at a block boundary, not at {start}");
     out.resize(start + HEADER_BYTES, 0);
-    let mut taken = std::mem::take(out);
-    taken = postcard::to_extend(body, taken).expect("bodies are plain data");
-    *out = taken;
+    *out = postcard::to_extend(body, std::mem::take(out)).expect("bodies are plain data");
     let len = out.len() - start - HEADER_BYTES;
     assert!(len <= BODY_BYTES_MAX, "a frame has a body of {len} bytes; the maximum is {BODY_BYTES_MAX}");
     let header = &mut out[start..start + HEADER_BYTES];
@@ -97,27 +95,21 @@ pub fn scan(bytes: &[u8], first_sequence: Option<u64>) -> Result<Scan, ScanError
     let mut frames: Vec<Frame> = Vec::new();
     let mut at = 0usize;
     let torn = loop {
-        let expected = frames.last().map(|frame| (frame.sequence + 1, frame.salt));
-        let found = match read_frame(bytes, at) {
+        match read_frame(bytes, at) {
             Ok(None) => break None,
             Ok(Some((frame, len))) => {
-                let wrong = match (expected, first_sequence) {
-                    (Some((sequence, salt)), _) => frame.sequence != sequence || frame.salt != salt,
-                    (None, Some(sequence)) => frame.sequence != sequence,
-                    (None, None) => false,
+                let is_next = match frames.last() {
+                    Some(before) => frame.sequence == before.sequence + 1 && frame.salt == before.salt,
+                    None => first_sequence.is_none_or(|first| frame.sequence == first),
                 };
-                let why = || format!("the frame's sequence {} is out of order", frame.sequence);
-                if wrong { Err(why()) } else { Ok((frame, len)) }
-            }
-            Err(BadFrame::Newer(found)) => return Err(ScanError::NewerFormat { found }),
-            Err(BadFrame::Bad(why)) => Err(why),
-        };
-        match found {
-            Ok((frame, len)) => {
+                if !is_next {
+                    break Some(format!("the frame's sequence {} is out of order", frame.sequence));
+                }
                 frames.push(frame);
                 at += len;
             }
-            Err(why) => break Some(why),
+            Err(BadFrame::Newer(found)) => return Err(ScanError::NewerFormat { found }),
+            Err(BadFrame::Bad(why)) => break Some(why),
         }
     };
     let salt = frames.last().map(|frame| frame.salt);
@@ -194,17 +186,9 @@ fn read_frame(bytes: &[u8], at: usize) -> Result<Option<(Frame, usize)>, BadFram
 
 /// The position of a good frame of this file after `at`.
 fn later_frame(bytes: &[u8], at: usize, next: u64, salt: Option<u64>) -> Option<usize> {
-    let mut position = at + BLOCK_BYTES;
-    while position < bytes.len() {
-        if let Ok(Some((frame, _))) = read_frame(bytes, position)
-            && frame.sequence > next
-            && salt.is_none_or(|salt| frame.salt == salt)
-        {
-            return Some(position);
-        }
-        position += BLOCK_BYTES;
-    }
-    None
+    let is_later = |frame: &Frame| frame.sequence > next && salt.is_none_or(|salt| frame.salt == salt);
+    let mut positions = (at + BLOCK_BYTES..bytes.len()).step_by(BLOCK_BYTES);
+    positions.find(|position| matches!(read_frame(bytes, *position), Ok(Some((frame, _))) if is_later(&frame)))
 }
 
 #[cfg(test)]

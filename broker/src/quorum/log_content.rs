@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 
-use super::stored::{FrameBody, StoredEntry, StoredLogId};
-use super::types::{Entry, LogId, Membership, Vote};
+use super::stored::{FrameBody, StoredEntry};
+use super::types::{Entry, LogId, Membership, Vote, count};
 
 /// The log's content.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -101,8 +101,7 @@ impl LogContent {
 
     /// Removes the entries after `after`; `None` removes all.
     pub fn truncate(&mut self, after: Option<LogId>) {
-        let first = after.map_or(0, |last| last.index + 1);
-        self.entries.split_off(&first);
+        self.entries.split_off(&count(after));
         self.missing = self.missing.min(after);
     }
 
@@ -126,13 +125,8 @@ impl LogContent {
 
     /// A copy without the entries except the last one.
     pub fn marks(&self) -> LogContent {
-        let last = self.entries.iter().next_back().map(|(index, entry)| (*index, entry.clone()));
-        LogContent { entries: last.into_iter().collect(), ..LogContent { entries: BTreeMap::new(), ..*self } }
-    }
-
-    /// The last known committed entry, as stored with new entries.
-    pub(crate) fn stored_committed(&self) -> Option<StoredLogId> {
-        self.committed.map(Into::into)
+        let last = self.entries.last_key_value().map(|(index, entry)| (*index, entry.clone()));
+        LogContent { entries: last.into_iter().collect(), ..*self }
     }
 }
 

@@ -100,14 +100,7 @@ impl<D: Disk> LogFiles<D> {
 
     async fn recover(&mut self) -> StorageResult<LogContent> {
         let mut content = LogContent::default();
-        let mut names: Vec<(u64, PathBuf)> = Vec::new();
-        for entry in self.disk.list_dir(&self.dir).await? {
-            let number = entry.name.strip_suffix(".log").and_then(|stem| u64::from_str_radix(stem, 16).ok());
-            if let Some(number) = number.filter(|_| !entry.is_dir) {
-                names.push((number, self.dir.join(&entry.name)));
-            }
-        }
-        names.sort_unstable();
+        let names = list(&self.disk, &self.dir).await?;
         let count = names.len();
         for (place, (number, path)) in names.into_iter().enumerate() {
             let last = place + 1 == count;
@@ -314,15 +307,21 @@ impl<D: Disk> LogFiles<D> {
 /// # Errors
 /// As [`LogFiles::open`].
 pub async fn owner<D: Disk>(disk: &D, dir: &Path) -> StorageResult<Option<u64>> {
-    let entries = disk.list_dir(dir).await?;
-    let numbered = entries.iter().filter_map(|entry| Some((u64::from_str_radix(entry.name.strip_suffix(".log")?, 16).ok()?, &entry.name)));
-    let Some((number, name)) = numbered.min() else { return Ok(None) };
-    let path = dir.join(name);
+    let Some((number, path)) = list(disk, dir).await?.into_iter().next() else { return Ok(None) };
     let bytes = disk.read_file(&path, 2 * BODY_BYTES_MAX).await?.unwrap_or_default();
     Ok(match scan_file(&path, &bytes, number)?.frames.first().map(|frame| &frame.body) {
         Some(FrameBody::State { node, .. }) => Some(*node),
         _ => None,
     })
+}
+
+/// The log's files in order, each with the sequence of its first frame.
+pub(crate) async fn list<D: Disk>(disk: &D, dir: &Path) -> StorageResult<Vec<(u64, PathBuf)>> {
+    let number = |name: &str| u64::from_str_radix(name.strip_suffix(".log")?, 16).ok();
+    let files = disk.list_dir(dir).await?.into_iter().filter(|entry| !entry.is_dir);
+    let mut numbered = Vec::from_iter(files.filter_map(|entry| Some((number(&entry.name)?, dir.join(&entry.name)))));
+    numbered.sort_unstable();
+    Ok(numbered)
 }
 
 fn scan_file(path: &Path, bytes: &[u8], number: u64) -> StorageResult<Scan> {

@@ -29,6 +29,7 @@ const VERSION: u32 = 1;
 const BYTES_MAX: usize = 4096;
 
 /// The mark's file and its next content.
+#[derive(Clone)]
 pub struct Mark<D: Disk>(Rc<Inner<D>>);
 
 struct Inner<D: Disk> {
@@ -43,12 +44,6 @@ struct Inner<D: Disk> {
     waits: Cell<bool>,
     /// A committed entry in whose place a leader has another one, and whether it was applied in this run.
     lost: Cell<Option<(u64, bool)>>,
-}
-
-impl<D: Disk> Clone for Mark<D> {
-    fn clone(&self) -> Self {
-        Mark(Rc::clone(&self.0))
-    }
 }
 
 /// Reads the mark in `dir`: the index of an entry that the log must have, if there is a mark.
@@ -69,12 +64,7 @@ impl<D: Disk> Mark<D> {
     ///
     /// # Errors
     /// `NewerFormat` or a disk error. A corrupt mark is no error.
-    pub async fn open(disk: D, dir: &Path) -> StorageResult<(Mark<D>, u64)> {
-        Mark::open_in(Rc::default(), disk, dir).await
-    }
-
-    /// The same for a log that may move.
-    pub(super) async fn open_in(home: Rc<Home<D>>, disk: D, dir: &Path) -> StorageResult<(Mark<D>, u64)> {
+    pub(super) async fn open(home: Rc<Home<D>>, disk: D, dir: &Path) -> StorageResult<(Mark<D>, u64)> {
         let (file, index) = match read(&disk, dir).await {
             Err(error @ StorageError::Corrupt { .. }) => {
                 tracing::warn!(%error, "cannot read the mark of the metadata log; creating a new one");

@@ -29,8 +29,7 @@ use super::mark::{Mark, shorter_than_mark};
 use super::network::{Answer, Members, Message, QuorumNetwork, append_answer, entries_after, handed_over_by};
 use super::snapshot::CONTENT_BYTES_MAX;
 use super::state_machine::{self, StateMachine};
-use super::store::LogStore;
-use super::types::{LogId, QuorumTypes, RecordBatch, Vote};
+use super::types::{LogId, QuorumTypes, RecordBatch, Vote, count};
 
 /// Longest wait of a leader for its earlier entries. Requests that wait longer are sent to the leader again.
 const READY_WITHIN: Duration = Duration::from_secs(1);
@@ -91,26 +90,25 @@ impl<D: Disk> QuorumHandle<D> {
         config: QuorumConfig,
         network: Rc<dyn QuorumNetwork>,
     ) -> Result<QuorumHandle<D>, QuorumError> {
-        let mut store = LogStore::open(disk.clone(), dir, member, config.salt, config.log).await?;
-        let machine = StateMachine::open(disk.clone(), dir).await?;
-        let (log, state, retry, bytes_written) = (store.reader(), machine.state(), machine.disk_full_retry(), store.bytes_written());
-        store.set_disk_full_retry(retry.clone());
-        let snapshots = Rc::clone(&machine.snapshots);
-        store.home = Rc::clone(&snapshots.home);
+        let (mut store, machine) = super::driver::open(&disk, dir, member, &config).await?;
+        let log = store.reader();
         let members = super::driver::newest_membership(&log, &machine);
         let alone = members.as_ref().is_some_and(|members| members.nodes().map(|(id, _)| *id).eq([member]));
         check_together(dir, &log, &machine, alone)?;
-        store.set_sole_voter(alone);
-        let (mark, durable) = Mark::open_in(Rc::clone(&snapshots.home), disk, dir).await?;
+        store.sole_voter = alone;
+        let (mark, durable) = Mark::open(Rc::clone(&store.home), disk, dir).await?;
         if log.last().max(machine.snapshot_last()).map_or(0, |last| last.index) < durable {
             return Err(StorageError::corrupt(dir, None, shorter_than_mark(log.last(), durable)).into());
         }
-        state.name_controller_by(log.clone());
+        machine.state().name_controller_by(log.clone());
         let settings = Arc::new(library_config(&config)?);
-        let raft = Raft::new(member, settings, Members(network), store, machine).await.map_err(|error| match error {
-            RaftError::Fatal(error) => fatal(error),
-            RaftError::APIError(error) => QuorumError::Failed(error.to_string()),
-        })?;
+        let start = async |store, machine| match Raft::new(member, settings, Members(network), store, machine).await {
+            Ok(raft) => Ok(Writer::Member(raft)),
+            Err(RaftError::Fatal(error)) => Err(fatal(error)),
+            Err(RaftError::APIError(error)) => Err(QuorumError::Failed(error.to_string())),
+        };
+        let handle = QuorumHandle::over(store, machine, mark, &config, start).await?;
+        let raft = handle.raft()?;
         let has_members = members.is_some();
         if founds && !has_members {
             let members = BTreeMap::from([(member, BasicNode::default())]);
@@ -123,20 +121,7 @@ impl<D: Disk> QuorumHandle<D> {
             let known = raft.wait(None).metrics(|metrics| metrics.membership_config.log_id().is_some(), "the members are known").await;
             known.map_err(|error| QuorumError::Failed(error.to_string()))?;
         }
-        let (bytes_at_snapshot, deciding_in) = (Rc::default(), Rc::default());
-        Ok(QuorumHandle {
-            writer: Writer::Member(raft),
-            handed_over_in: Rc::default(),
-            state,
-            log,
-            bytes_written,
-            bytes_at_snapshot,
-            snapshot_bytes: config.snapshot_bytes,
-            snapshots,
-            mark,
-            retry,
-            deciding_in,
-        })
+        Ok(handle)
     }
 
     /// The id of this member.
@@ -171,11 +156,10 @@ impl<D: Disk> QuorumHandle<D> {
         };
         let metrics = receiver.borrow_watched();
         let members = metrics.membership_config.membership();
-        let count = |last: &Option<LogId>| last.map_or(0, |last| last.index + 1);
         let progress = metrics.replication.iter().flatten().map(|(id, last)| {
             let answered = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
             let silent_for = if *id == metrics.id { Some(Duration::ZERO) } else { answered.map(|at| at.into_inner().elapsed()) };
-            (*id, Progress { entries: count(last), silent_for })
+            (*id, Progress { entries: count(*last), silent_for })
         });
         QuorumStatus {
             term: metrics.current_term,
@@ -184,7 +168,7 @@ impl<D: Disk> QuorumHandle<D> {
             voters: members.get_joint_config().clone(),
             members: members.nodes().map(|(id, _)| *id).collect(),
             members_since: *metrics.membership_config.log_id(),
-            committed: count(&metrics.local_committed),
+            committed: count(metrics.local_committed),
             progress: progress.collect(),
         }
     }
@@ -359,7 +343,7 @@ impl<D: Disk> QuorumHandle<D> {
 
     /// True while the log cannot go on because the disk is full.
     pub(crate) fn waits_for_room(&self) -> bool {
-        self.retry.is_waiting()
+        self.snapshots.retry.is_waiting()
     }
 
     /// True if this member leads and its image has every committed entry. It may wait a moment for that.

@@ -51,6 +51,7 @@ struct Shared {
     log: OnceCell<LogReader>,
 }
 
+#[derive(Default)]
 struct Applied {
     image: Arc<MetadataImage>,
     delta: MetadataDelta,
@@ -60,13 +61,7 @@ struct Applied {
 
 impl MetadataState {
     fn new() -> MetadataState {
-        let applied = Applied {
-            image: Arc::new(MetadataImage::empty()),
-            delta: MetadataDelta::default(),
-            last: None,
-            membership: StoredMembership::default(),
-        };
-        MetadataState(Rc::new(Shared { applied: RefCell::new(applied), index: Watermark::new(-1), log: OnceCell::new() }))
+        MetadataState(Rc::new(Shared { applied: RefCell::default(), index: Watermark::new(-1), log: OnceCell::new() }))
     }
 
     /// The applied image.
@@ -184,7 +179,7 @@ pub(super) struct Snapshots<D: Disk> {
     file: Mutex<Placed<D>>,
     pub(super) home: Rc<Home<D>>,
     current: RefCell<Option<(SnapshotMeta, Kept)>>,
-    retry: DiskFullRetry,
+    pub(super) retry: DiskFullRetry,
 }
 
 /// A snapshot in memory.
@@ -241,11 +236,6 @@ impl<D: Disk> StateMachine<D> {
         SnapshotBuilder { meta: self.state.meta(), image: self.state.image(), snapshots: Rc::clone(&self.snapshots) }
     }
 
-    /// Repeats writes of snapshots on a full disk.
-    pub(crate) fn disk_full_retry(&self) -> DiskFullRetry {
-        self.snapshots.retry.clone()
-    }
-
     /// The last entry in the newest snapshot, if there is one.
     pub(crate) fn snapshot_last(&self) -> Option<LogId> {
         self.snapshots.current.borrow().as_ref().and_then(|(meta, _)| meta.last_log_id)
@@ -257,7 +247,7 @@ impl<D: Disk> StateMachine<D> {
     }
 }
 
-pub(super) async fn open_file<D: Disk>(disk: &D, dir: &Path) -> StorageResult<(SnapshotFile, Option<snapshot_file::Snapshot>)> {
+pub(crate) async fn open_file<D: Disk>(disk: &D, dir: &Path) -> StorageResult<(SnapshotFile, Option<snapshot_file::Snapshot>)> {
     SnapshotFile::open(disk, dir, "metadata", *b"CLQS", CONTENT_VERSION, CONTENT_BYTES_MAX).await
 }
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use coreline_metadata::planted::planted;
-use coreline_storage::error::{StorageError, StorageResult};
+use coreline_storage::error::StorageResult;
 use coreline_storage::io::Disk;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
@@ -30,9 +30,12 @@ pub struct LogStore<D: Disk> {
     content: Rc<RefCell<LogContent>>,
     files: LogFiles<D>,
     pub(super) home: Rc<Home<D>>,
-    retry: DiskFullRetry,
-    sole_voter: bool,
-    bytes_written: Rc<Cell<u64>>,
+    /// Repeats writes on a full disk.
+    pub(super) retry: DiskFullRetry,
+    /// This node is the only voter. Then every flushed entry is committed, and start-up applies them all.
+    pub(super) sole_voter: bool,
+    /// Bytes of frames written since the log was opened.
+    pub(super) bytes_written: Rc<Cell<u64>>,
 }
 
 /// Reads the log's content; clones share it.
@@ -52,24 +55,9 @@ impl<D: Disk> LogStore<D> {
         Ok(LogStore { content: Rc::new(RefCell::new(content)), files, home, retry, sole_voter: false, bytes_written })
     }
 
-    /// Sets whether this node is the only voter. If it is, every flushed entry is committed, and start-up applies them all.
-    pub(crate) fn set_sole_voter(&mut self, sole: bool) {
-        self.sole_voter = sole;
-    }
-
-    /// Sets the object that repeats writes on a full disk.
-    pub(crate) fn set_disk_full_retry(&mut self, retry: DiskFullRetry) {
-        self.retry = retry;
-    }
-
     /// A reader of the content.
     pub fn reader(&self) -> LogReader {
         LogReader { content: Rc::clone(&self.content) }
-    }
-
-    /// Counter of frame bytes written since the log was opened.
-    pub fn bytes_written(&self) -> Rc<Cell<u64>> {
-        Rc::clone(&self.bytes_written)
     }
 
     /// Number of files on disk.
@@ -88,7 +76,7 @@ impl<D: Disk> LogStore<D> {
             self.bytes_written.update(|bytes| bytes + files.bytes_written() - bytes_before);
             Ok(())
         };
-        self.home.write(&mut self.files, &self.home.log, append).await.map_err(io_error)
+        self.home.write(&mut self.files, &self.home.log, append).await.map_err(io::Error::other)
     }
 }
 
@@ -161,10 +149,8 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let body = FrameBody::Entries {
-            committed: self.content.borrow().stored_committed(),
-            entries: entries.iter().map(StoredEntry::from).collect(),
-        };
+        let committed = self.content.borrow().committed.map(Into::into);
+        let body = FrameBody::Entries { committed, entries: entries.iter().map(StoredEntry::from).collect() };
         match self.write(body).await {
             Ok(()) => {
                 self.content.borrow_mut().append(entries);
@@ -187,7 +173,10 @@ impl<D: Disk> RaftLogStorage<QuorumTypes> for LogStore<D> {
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.write(FrameBody::Purge { upto: upto.into() }).await?;
         self.content.borrow_mut().purge(upto);
-        self.home.write(&mut self.files, &self.home.log, async |files| files.remove_through(upto.index).await).await.map_err(io_error)
+        self.home
+            .write(&mut self.files, &self.home.log, async |files| files.remove_through(upto.index).await)
+            .await
+            .map_err(io::Error::other)
     }
 }
 
@@ -200,8 +189,4 @@ pub(super) fn one_message(content: &LogContent, range: Range<u64>) -> Vec<Entry>
         before < RECORDS_PER_MESSAGE
     };
     content.entries.range(range).map(|(_, entry)| entry).take_while(fits).cloned().collect()
-}
-
-fn io_error(error: StorageError) -> io::Error {
-    io::Error::other(error.to_string())
 }

@@ -342,7 +342,7 @@ fn a_full_disk_is_waited_for() {
             let mut store = open(&disk).await.expect("opens");
             let retry = DiskFullRetry::default();
             retry.set(true);
-            store.set_disk_full_retry(retry);
+            store.retry = retry;
             let (mut random, mut term) = (Seeded::new(9), 1);
             for step in 0..60 {
                 if step % 7 == 0 {

@@ -51,3 +51,8 @@ pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<QuorumTypes
 pub type Payload = openraft::type_config::alias::PayloadOf<QuorumTypes>;
 /// A snapshot: its identity and its bytes.
 pub(crate) type MetadataSnapshot = openraft::type_config::alias::SnapshotOf<QuorumTypes, bytes::Bytes>;
+
+/// Number of entries up to and with `last`, which is also the index of the next one.
+pub(super) fn count(last: Option<LogId>) -> u64 {
+    last.map_or(0, |last| last.index + 1)
+}

@@ -8,7 +8,6 @@ use coreline_metadata::{ImagePosition, MetadataDelta};
 use coreline_storage::StorageError;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::io::{Disk, OfflineDisk};
-use coreline_storage::snapshot_file::SnapshotFile;
 use coreline_storage::verify::{Finding, Severity, damaged_copy};
 use coreline_wire::ids::TopicId;
 
@@ -17,9 +16,10 @@ use crate::quorum::driver::shorter_than_snapshot;
 use crate::quorum::frame::{self, ScanError};
 use crate::quorum::log_content::{FrameError, LogContent};
 use crate::quorum::mark::{self, shorter_than_mark};
-use crate::quorum::snapshot::{CONTENT_BYTES_MAX, CONTENT_VERSION, SnapshotContent};
+use crate::quorum::snapshot::SnapshotContent;
 use crate::quorum::stored::{FrameBody, StoredPayload};
 use crate::quorum::types::LogId;
+use crate::quorum::{log_file, state_machine};
 pub(crate) use coreline_offline::Found;
 
 /// Reads all files.
@@ -33,15 +33,10 @@ pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
     let mark = mark(&disk, &quorum, found).await;
     let mut content = LogContent::default();
     let before = found.findings.len();
-    let entries = match disk.list_dir(&quorum).await {
-        Ok(entries) => entries,
-        Err(error) => return found.error(&quorum, &error.into()),
+    let files = match log_file::list(&disk, &quorum).await {
+        Ok(files) => files,
+        Err(error) => return found.error(&quorum, &error),
     };
-    let mut files: Vec<_> = entries
-        .iter()
-        .filter_map(|entry| Some((u64::from_str_radix(entry.name.strip_suffix(".log")?, 16).ok()?, quorum.join(&entry.name))))
-        .collect();
-    files.sort_unstable();
     let count = files.len();
     let mut next = None;
     for (place, (number, path)) in files.into_iter().enumerate() {
@@ -82,11 +77,8 @@ pub(crate) async fn read(dir: &DataDir, found: &mut Found) {
                         Ok(()) => {}
                         Err(FrameError::Contradiction(why)) => found.damage(&path, Some(frame.position), why),
                         Err(FrameError::WrongNode(other)) => {
-                            found.damage(
-                                &path,
-                                Some(frame.position),
-                                format!("belongs to node {other}, the data directory to another node"),
-                            );
+                            let why = format!("belongs to node {other}, the data directory to another node");
+                            found.damage(&path, Some(frame.position), why);
                             break;
                         }
                     }
@@ -157,33 +149,16 @@ async fn mark(disk: &OfflineDisk, quorum: &Path, found: &mut Found) -> Option<u6
 
 /// The last entry in the newest snapshot, if there is one; `None` if it cannot be read.
 pub(super) async fn snapshot(disk: &OfflineDisk, quorum: &Path, found: &mut Found) -> Option<Option<LogId>> {
-    let read = SnapshotFile::open(disk, quorum, "metadata", *b"CLQS", CONTENT_VERSION, CONTENT_BYTES_MAX).await;
-    match read {
-        Err(error) => {
-            found.error(quorum, &error);
-            None
-        }
-        Ok((_, None)) => Some(None),
-        Ok((_, Some(snapshot))) => {
-            found.findings.extend(snapshot.damaged_copy());
-            let content = SnapshotContent::from_bytes(&snapshot.bytes);
-            match content.and_then(|content| Ok((content.last, content.to_image()?))) {
-                Err(why) => {
-                    found.damage(&snapshot.path, None, why);
-                    None
-                }
-                Ok((last, image)) => {
-                    for topic in image.topics_sorted() {
-                        found.names.insert(topic.id, topic.name.to_string());
-                    }
-                    let text = format!("{} topics, up to entry {}", image.topics_sorted().len(), image.position.index);
-                    found.lines.push(("snapshot", snapshot.path.display().to_string(), text));
-                    found.image = image;
-                    Some(last.map(LogId::from))
-                }
-            }
-        }
-    }
+    let read = state_machine::open_file(disk, quorum).await.map_err(|error| found.error(quorum, &error));
+    let Some(snapshot) = read.ok()?.1 else { return Some(None) };
+    found.findings.extend(snapshot.damaged_copy());
+    let content = SnapshotContent::from_bytes(&snapshot.bytes).and_then(|content| Ok((content.last, content.to_image()?)));
+    let (last, image) = content.map_err(|why| found.damage(&snapshot.path, None, why)).ok()?;
+    found.names.extend(image.topics_sorted().into_iter().map(|topic| (topic.id, topic.name.to_string())));
+    let text = format!("{} topics, up to entry {}", image.topics_sorted().len(), image.position.index);
+    found.lines.push(("snapshot", snapshot.path.display().to_string(), text));
+    found.image = image;
+    Some(last.map(LogId::from))
 }
 
 fn take(path: &Path, position: u64, body: &FrameBody, found: &mut Found) {
