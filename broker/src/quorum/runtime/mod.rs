@@ -9,8 +9,6 @@ mod mpsc;
 mod numbers;
 mod watch;
 
-use std::any::Any;
-use std::fmt;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
@@ -23,17 +21,20 @@ use futures_util::FutureExt;
 use openraft::OptionalSend;
 use openraft_rt::{AsyncRuntime, Instant, Mutex, Oneshot, OneshotSender};
 
+use coreline_dataplane::net::connection::panic_text;
+use futures_util::future::LocalBoxFuture;
 use moment::Moment;
 use numbers::Numbers;
 
 /// The runtime. It owns an executor only in tests; in the broker the library runs on the metadata shard's executor.
+#[derive(Debug)]
 pub struct QuorumRuntime {
     executor: coreline_reactor::Executor,
 }
 
 impl AsyncRuntime for QuorumRuntime {
     type JoinError = JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
+    type JoinHandle<T: OptionalSend + 'static> = LocalBoxFuture<'static, Result<T, JoinError>>;
     type Sleep = Sleep;
     type Instant = Moment;
     type TimeoutError = Elapsed;
@@ -44,13 +45,17 @@ impl AsyncRuntime for QuorumRuntime {
     type Oneshot = LocalOneshot;
     type Mutex<T: OptionalSend + 'static> = LocalMutex<T>;
 
-    fn spawn<T>(future: T) -> JoinHandle<T::Output>
+    /// Dropping the handle leaves the task running.
+    fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
         let guarded = mpsc::numbered(Box::pin(AssertUnwindSafe(future).catch_unwind()));
-        JoinHandle { task: Box::pin(task_queue::spawn_beside("quorum", guarded).detach()) }
+        let task = task_queue::spawn_beside("quorum", guarded).detach();
+        Box::pin(
+            task.map(|joined| joined.ok_or(JoinError::Cancelled)?.map_err(|panic| JoinError::Panicked(panic_text(&*panic).to_owned()))),
+        )
     }
 
     fn sleep(duration: Duration) -> Sleep {
@@ -89,66 +94,21 @@ impl AsyncRuntime for QuorumRuntime {
     }
 }
 
-impl fmt::Debug for QuorumRuntime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("QuorumRuntime")
-    }
-}
-
 /// The reason why a task has no result.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The task panicked with this message.
+    #[error("task panicked: {0}")]
     Panicked(String),
     /// The task was cancelled.
+    #[error("task was cancelled")]
     Cancelled,
 }
 
-impl fmt::Display for JoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            JoinError::Panicked(message) => write!(f, "task panicked: {message}"),
-            JoinError::Cancelled => f.write_str("task was cancelled"),
-        }
-    }
-}
-
-type Joined<T> = Option<Result<T, Box<dyn Any + Send>>>;
-
-/// Awaits a spawned task. Dropping it leaves the task running.
-pub struct JoinHandle<T> {
-    task: Pin<Box<dyn Future<Output = Joined<T>>>>,
-}
-
-impl<T> Future for JoinHandle<T> {
-    type Output = Result<T, JoinError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.task.as_mut().poll(cx).map(|joined| match joined {
-            Some(Ok(value)) => Ok(value),
-            Some(Err(payload)) => Err(JoinError::Panicked(panic_message(payload.as_ref()))),
-            None => Err(JoinError::Cancelled),
-        })
-    }
-}
-
-fn panic_message(payload: &(dyn Any + Send)) -> String {
-    payload
-        .downcast_ref::<&str>()
-        .map(|text| (*text).to_owned())
-        .or_else(|| payload.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "no message".to_owned())
-}
-
 /// The error of a future that missed its deadline.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("deadline has elapsed")]
 pub struct Elapsed;
-
-impl fmt::Display for Elapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("deadline has elapsed")
-    }
-}
 
 /// A future with a deadline.
 pub struct Timeout<F> {

@@ -163,8 +163,8 @@ pub struct Receiver<T> {
     state: Rc<RefCell<State<T>>>,
 }
 
-impl<T> Receiver<T> {
-    fn take(&mut self) -> Result<T, TryRecvError> {
+impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
+    fn try_recv(&mut self) -> Result<T, TryRecvError> {
         let (message, wakers) = {
             let mut state = self.state.borrow_mut();
             state.receiving_task = Some(TASK.get()).filter(|task| *task != 0);
@@ -177,11 +177,9 @@ impl<T> Receiver<T> {
         wakers.into_iter().for_each(Waker::wake);
         Ok(message)
     }
-}
 
-impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
     fn recv(&mut self) -> impl Future<Output = Option<T>> {
-        std::future::poll_fn(move |cx| match self.take() {
+        std::future::poll_fn(move |cx| match self.try_recv() {
             Ok(message) => Poll::Ready(Some(message)),
             Err(TryRecvError::Disconnected) => Poll::Ready(None),
             Err(TryRecvError::Empty) => {
@@ -189,10 +187,6 @@ impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
                 Poll::Pending
             }
         })
-    }
-
-    fn try_recv(&mut self) -> Result<T, TryRecvError> {
-        self.take()
     }
 }
 
