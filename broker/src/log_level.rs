@@ -58,7 +58,7 @@ pub struct Levels {
 
 impl Levels {
     /// Uses one level for all loggers.
-    pub fn new(root: LevelFilter) -> Levels {
+    pub const fn new(root: LevelFilter) -> Levels {
         Levels { root, single: BTreeMap::new() }
     }
 
@@ -98,23 +98,23 @@ impl Levels {
 
 type Apply = Box<dyn Fn(&Levels) + Send + Sync>;
 
-static LEVELS: Mutex<Option<Levels>> = Mutex::new(None);
+static LEVELS: Mutex<Levels> = Mutex::new(Levels::new(LevelFilter::INFO));
 static APPLY: OnceLock<Apply> = OnceLock::new();
 
-fn levels() -> MutexGuard<'static, Option<Levels>> {
+fn levels() -> MutexGuard<'static, Levels> {
     LEVELS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Sets the initial levels and the function that applies changes. Once per process; later calls have no effect.
 pub fn install(start: Levels, apply: impl Fn(&Levels) + Send + Sync + 'static) {
     if APPLY.set(Box::new(apply)).is_ok() {
-        *levels() = Some(start);
+        *levels() = start;
     }
 }
 
 /// The current levels.
 pub fn current() -> Levels {
-    levels().clone().unwrap_or_else(|| Levels::new(LevelFilter::INFO))
+    levels().clone()
 }
 
 /// Every logger with Kafka's name of its level.
@@ -126,14 +126,12 @@ pub fn describe() -> Vec<(&'static str, &'static str)> {
 /// Applies changes together, ignoring those that [`Levels::set`] rejects.
 pub fn alter<'a>(changes: impl IntoIterator<Item = (&'a str, Option<LevelFilter>)>) {
     let mut held = levels();
-    let mut next = held.clone().unwrap_or_else(|| Levels::new(LevelFilter::INFO));
     for (logger, level) in changes {
-        next.set(logger, level);
+        held.set(logger, level);
     }
     if let Some(apply) = APPLY.get() {
-        apply(&next);
+        apply(&held);
     }
-    *held = Some(next);
 }
 
 /// Parses Kafka's name of a level. FATAL is the same as ERROR.
@@ -149,10 +147,7 @@ pub fn parse(name: &str) -> Option<LevelFilter> {
 }
 
 fn name(level: LevelFilter) -> &'static str {
-    match level.into_level() {
-        Some(level) => level.as_str(),
-        None => "OFF",
-    }
+    level.into_level().map_or("OFF", |level| level.as_str())
 }
 
 #[cfg(test)]

@@ -27,19 +27,21 @@ fn main() -> ExitCode {
     if matches!(command, Command::Serve(_) | Command::Dev(_) | Command::Log(_) | Command::Recover(_) | Command::Clone(_)) {
         private_files::keep_from_others();
     }
+    let exit = |code: i32| ExitCode::from(u8::try_from(code).unwrap_or(1));
+    let report = |said: Result<String, _>| {
+        exit(said.map_or_else(|failure| coreline_cli::exit_code(Err(failure)), |said| coreline_cli::print(&said)))
+    };
     let config = match command {
         Command::Serve(_) if !dev::end_with_keeper() => return ExitCode::FAILURE,
         Command::Serve(config) => *config,
-        Command::Dev(command) => return ExitCode::from(u8::try_from(dev::run(&command)).unwrap_or(1)),
-        Command::Log(command) => {
-            return ExitCode::from(u8::try_from(coreline_cli::exit_code(coreline_offline::run(&command, &StoppedNode))).unwrap_or(1));
-        }
-        Command::Bundle(wanted) => return ExitCode::from(u8::try_from(bundle::run(&wanted)).unwrap_or(1)),
-        Command::Recover(command) => return ExitCode::from(u8::try_from(recover::run(&command)).unwrap_or(1)),
-        Command::Clone(command) => return ExitCode::from(u8::try_from(clone::run(&command)).unwrap_or(1)),
-        Command::Tool(command) => return ExitCode::from(u8::try_from(coreline_cli::run(&command)).unwrap_or(1)),
-        Command::Config(command) => return ExitCode::from(u8::try_from(coreline_cli::run_config(&command, &MetadataLogs)).unwrap_or(1)),
-        Command::Print(text) => return ExitCode::from(u8::try_from(coreline_cli::print(&text)).unwrap_or(1)),
+        Command::Dev(command) => return exit(dev::run(&command)),
+        Command::Log(command) => return exit(coreline_cli::exit_code(coreline_offline::run(&command, &StoppedNode))),
+        Command::Bundle(wanted) => return report(bundle::write(&wanted)),
+        Command::Recover(command) => return report(recover::recover(&command)),
+        Command::Clone(command) => return report(clone::clone(&command)),
+        Command::Tool(command) => return exit(coreline_cli::run(&command)),
+        Command::Config(command) => return exit(coreline_cli::run_config(&command, &MetadataLogs)),
+        Command::Print(text) => return exit(coreline_cli::print(&text)),
     };
     preflight::before_threads();
     logging::init(&config);

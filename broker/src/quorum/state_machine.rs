@@ -61,7 +61,8 @@ struct Applied {
 
 impl MetadataState {
     fn new() -> MetadataState {
-        MetadataState(Rc::new(Shared { applied: RefCell::default(), index: Watermark::new(-1), log: OnceCell::new() }))
+        let applied = Applied { image: Arc::new(MetadataImage::empty()), ..Applied::default() };
+        MetadataState(Rc::new(Shared { applied: RefCell::new(applied), index: Watermark::new(-1), log: OnceCell::new() }))
     }
 
     /// The applied image.

@@ -62,12 +62,8 @@ impl Collected {
     }
 }
 
-/// Writes the archive and returns the exit code.
-pub fn run(bundle: &Bundle) -> i32 {
-    write(bundle).map_or_else(|failure| coreline_cli::exit_code(Err(failure)), |said| coreline_cli::print(&said))
-}
-
-fn write(bundle: &Bundle) -> Result<String, Failure> {
+/// Writes the archive and returns the report.
+pub fn write(bundle: &Bundle) -> Result<String, Failure> {
     let log = bundle.log.as_ref().map(|path| end_of(path).map_err(|error| Failure::Usage(format!("--log {}: {error}", path.display()))));
     let (log, now_ms) = (log.transpose()?, time::now_ms());
     let now = |format: &str| coreline_text::dates::utc(now_ms, format).unwrap_or_default();
@@ -101,10 +97,8 @@ fn collect(bundle: &Bundle, log: Option<String>) -> Collected {
         all.add("health, latency, metrics and the broker's own log", Err(why));
         if let Some(config) = config {
             let reasons = [trial::of_files(config), trial::of_host(config)].concat().join("\n");
-            all.add(
-                "start-check.txt",
-                Ok(if reasons.is_empty() { "found nothing that would stop a start".into() } else { reasons } + "\n"),
-            );
+            let found = if reasons.is_empty() { "found nothing that would stop a start" } else { &reasons };
+            all.add("start-check.txt", Ok(format!("{found}\n")));
         }
     }
     if !all.files.contains_key(SETTINGS) {

@@ -80,18 +80,13 @@ pub fn definition() -> clap::Command {
 }
 
 /// Parses arguments; the first one is the program's name.
-pub(crate) fn parse_from<I, T>(args: I) -> Result<Command, CliError>
-where
-    I: IntoIterator<Item = T>,
-    T: Into<OsString> + Clone,
-{
+pub(crate) fn parse_from(args: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Command, CliError> {
     let args = kafka_words::translate(args.into_iter().map(Into::into).collect());
-    let matches = command().try_get_matches_from(args).map_err(CliError::Usage)?;
-    if let Some(recover) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("recover")) {
-        return RecoverCommand::from_arg_matches(recover).map(Command::Recover).map_err(CliError::Usage);
-    }
-    if let Some(clone) = matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand_matches("clone")) {
-        return CloneCommand::from_arg_matches(clone).map(Command::Clone).map_err(CliError::Usage);
+    let matches = command().try_get_matches_from(args)?;
+    match matches.subcommand_matches("cluster").and_then(|cluster| cluster.subcommand()) {
+        Some(("recover", recover)) => return Ok(Command::Recover(RecoverCommand::from_arg_matches(recover)?)),
+        Some(("clone", clone)) => return Ok(Command::Clone(CloneCommand::from_arg_matches(clone)?)),
+        _ => {}
     }
     let arguments = Arguments::from_arg_matches(&matches).map_err(|error| CliError::Usage(error.format(&mut command())))?;
     match arguments.action {
@@ -129,15 +124,19 @@ fn command() -> clap::Command {
 }
 
 /// Why the arguments are invalid.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
     /// The arguments themselves, or a request for help or the version.
-    Usage(clap::Error),
+    #[error("{0}")]
+    Usage(#[from] clap::Error),
     /// The configuration.
-    Config(ConfigError),
+    #[error("{}", problem_lines(.0))]
+    Config(#[from] ConfigError),
     /// The directory for man pages.
+    #[error("coreline: cannot write man pages: {0}")]
     Man(String),
     /// The settings are valid, but a broker would not start with them on this host.
+    #[error("{}coreline: a start by this user on this host would fail; --no-check only prints the configuration", reason_lines(.reasons))]
     NoStart {
         /// The configuration, for standard output.
         printed: String,
@@ -146,30 +145,12 @@ pub(crate) enum CliError {
     },
 }
 
-impl std::fmt::Display for CliError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            CliError::Usage(error) => write!(f, "{error}"),
-            CliError::Man(why) => write!(f, "coreline: cannot write man pages: {why}"),
-            CliError::NoStart { reasons, .. } => {
-                reasons.iter().try_for_each(|reason| writeln!(f, "coreline: {}", coreline_dataplane::sandbox::explain(reason)))?;
-                f.write_str("coreline: a start by this user on this host would fail; --no-check only prints the configuration")
-            }
-            CliError::Config(error) => {
-                for (i, problem) in error.0.iter().enumerate() {
-                    let end = if i == 0 { "" } else { "\n" };
-                    write!(f, "{end}coreline: {problem}")?;
-                }
-                Ok(())
-            }
-        }
-    }
+fn problem_lines(error: &ConfigError) -> String {
+    Vec::from_iter(error.0.iter().map(|problem| format!("coreline: {problem}"))).join("\n")
 }
 
-impl From<ConfigError> for CliError {
-    fn from(error: ConfigError) -> CliError {
-        CliError::Config(error)
-    }
+fn reason_lines(reasons: &[String]) -> String {
+    reasons.iter().map(|reason| format!("coreline: {}\n", coreline_dataplane::sandbox::explain(reason))).collect()
 }
 
 /// A Kafka-protocol broker for bare-metal Linux.

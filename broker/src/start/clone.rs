@@ -39,15 +39,8 @@ pub struct CloneCommand {
     dry_run: bool,
 }
 
-/// Runs the command and returns its exit code.
-pub fn run(command: &CloneCommand) -> i32 {
-    match clone(command) {
-        Ok(report) => coreline_cli::print(&report),
-        Err(failure) => coreline_cli::exit_code(Err(failure)),
-    }
-}
-
-fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Result<String, Failure> {
+/// Runs the command and returns its report.
+pub fn clone(CloneCommand { data_dir: paths, name, dry_run }: &CloneCommand) -> Result<String, Failure> {
     let dirs = Vec::from_iter(paths.iter().map(DataDir::new));
     let dir = home(&dirs)?.clone();
     let (path, shown) = (dir.root(), dir.root().display());

@@ -38,27 +38,21 @@ struct Broker {
 }
 
 /// What both ports need of the starting node.
-struct Node<'a> {
-    config: &'a Arc<Config>,
-    certificates: &'a Arc<Certificates>,
-    bound: &'a [BoundListener],
-    endpoints: &'a [Endpoint],
+pub(super) struct Node<'a> {
+    pub(super) config: &'a Arc<Config>,
+    pub(super) certificates: &'a Arc<Certificates>,
+    pub(super) bound: &'a [BoundListener],
+    pub(super) endpoints: &'a [Endpoint],
 }
 
 /// Set once the HTTP API has started.
 static HTTP_COUNTS: OnceLock<Arc<api::Counts>> = OnceLock::new();
 
 /// Called by the main thread, which is not pinned, after all other ports are bound.
-pub(super) fn start(
-    config: &Arc<Config>,
-    certificates: &Arc<Certificates>,
-    bound: &[BoundListener],
-    endpoints: &[Endpoint],
-) -> Result<(), Fatal> {
-    let node = Node { config, certificates, bound, endpoints };
+pub(super) fn start(node: &Node<'_>) -> Result<(), Fatal> {
     // First, because the console's default port gives way.
-    start_http(&node)?;
-    start_console(&node)
+    start_http(node)?;
+    start_console(node)
 }
 
 fn start_http(node: &Node<'_>) -> Result<(), Fatal> {
@@ -160,11 +154,8 @@ impl Node<'_> {
         let mut address = own.socket.local_addr().ok()?.as_socket()?;
         let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener.name)?.clone();
         if address.ip().is_unspecified() {
-            address.set_ip(if address.is_ipv4() || listener.has_no_host() {
-                Ipv4Addr::LOCALHOST.into()
-            } else {
-                Ipv6Addr::LOCALHOST.into()
-            });
+            let is_v4 = address.is_ipv4() || listener.has_no_host();
+            address.set_ip(if is_v4 { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
         }
         Some(Broker { config: Arc::clone(self.config), certificates: Arc::clone(self.certificates), endpoint, address, port_name })
     }

@@ -138,11 +138,8 @@ impl<D: Disk> Core<D> {
                 }
                 let (formatted, directory_id) = identify(&config, disk, dir).await.map_err(|error| judge_storage(&error))?;
                 let freed = lifecycle.deletions.freed.get().map_or(&[][..], Vec::as_slice);
-                let (opened, metadata) = metadata::open(&config, &disks, (formatted, directory_id), (endpoints, freed), {
-                    let lifecycle = Arc::clone(&lifecycle);
-                    move |fatal| lifecycle.fail(fatal)
-                })
-                .await?;
+                let (opened, metadata) =
+                    metadata::open(&config, &disks, (formatted, directory_id), (endpoints, freed), Arc::clone(&lifecycle)).await?;
                 // No other code sets it, so this cannot fail.
                 let _ = boot.set(opened);
                 Some(metadata)
@@ -317,25 +314,20 @@ impl<D: Disk> Core<D> {
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { timers.run().await }));
         tasks.push(task_queue::spawn(Queue::Net, "markers", async move { markers::run(&shard, &shard.transactions).await }));
         let Some(groups) = self.groups.clone() else { return tasks };
-        let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { cordon::report(&shard).await }));
-        let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move {
-            coreline_dataplane::shard::topic::deletion::expire(&shard).await
-        }));
-        let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { owed::deliver(&shard).await }));
-        let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move {
-            coreline_dataplane::shard::group::log_starts::report(&shard).await
-        }));
+        tasks.push(self.maintain(async |shard| cordon::report(&shard).await));
+        tasks.push(self.maintain(async |shard| coreline_dataplane::shard::topic::deletion::expire(&shard).await));
+        tasks.push(self.maintain(async |shard| owed::deliver(&shard).await));
+        tasks.push(self.maintain(async |shard| coreline_dataplane::shard::group::log_starts::report(&shard).await));
         if let Some((peers, _)) = &self.peers {
             transaction_lines::start(&self.shard, peers);
         }
-        let shard = self.shard();
-        tasks.push(task_queue::spawn(Queue::Background, "maintenance", async move { defaults::report(&shard).await }));
+        tasks.push(self.maintain(async |shard| defaults::report(&shard).await));
         tasks.push(task_queue::spawn(Queue::Background, "coordinator", async move { groups.run().await }));
         tasks
+    }
+
+    fn maintain<F: Future<Output = ()> + 'static>(&self, work: impl FnOnce(Rc<Shard>) -> F) -> Task<()> {
+        task_queue::spawn(Queue::Background, "maintenance", work(self.shard()))
     }
 
     /// Starts the work for tiered partitions, and on the metadata shard that for the store as a whole.

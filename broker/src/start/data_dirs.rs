@@ -106,10 +106,8 @@ pub(super) fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -
         let looking = move || {
             let found = block_on(look(&OfflineDisk, &path, is_clustered)).map_err(|error| judge_storage(&error));
             let found = found.and_then(|found| if matches!(found, Found::Empty) { Ok(found) } else { try_out(&path).map(|()| found) });
-            drop(
-                answer
-                    .send((found.unwrap_or_else(|fatal| Found::Unusable(sandbox::explain(&fatal.sentence))), named_files::resolved(&path))),
-            );
+            let found = found.unwrap_or_else(|fatal| Found::Unusable(sandbox::explain(&fatal.sentence)));
+            drop(answer.send((found, named_files::resolved(&path))));
         };
         without_signals(|| std::thread::Builder::new().name("disk-check".into()).spawn(looking)).map(|_| answered)
     };
@@ -134,7 +132,7 @@ pub(super) fn survey(config: &Config, try_out: fn(&Path) -> Result<(), Fatal>) -
 }
 
 /// Starts threads that leave all signals to the one that will wait for them. Otherwise SIGTERM would end the process at once.
-fn without_signals<T>(start: impl FnOnce() -> std::io::Result<T>) -> std::io::Result<T> {
+pub(super) fn without_signals<T>(start: impl FnOnce() -> std::io::Result<T>) -> std::io::Result<T> {
     let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let started = start();
     before.thread_set_mask()?;

@@ -44,10 +44,8 @@ pub fn finish() {
 pub fn init(config: &Config) {
     let ansi = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
     let levels = Levels::new(level(&config.log_level));
-    let (dispatch, filter) = match Lines::start(
-        Remembering(Prioritized::new(std::io::stderr())),
-        if config.log_format == "json" { missing_json } else { missing_human },
-    ) {
+    let missing = if config.log_format == "json" { missing_json } else { missing_human };
+    let (dispatch, filter) = match Lines::start(Remembering(Prioritized::new(std::io::stderr())), missing) {
         Ok(lines) => {
             let lines = LINES.get_or_init(|| lines);
             dispatch(&config.log_format, &levels, ansi, || lines.clone())
@@ -82,14 +80,7 @@ fn targets(levels: &Levels) -> Targets {
 
 /// The filter for a value of `log.level`.
 pub fn level(name: &str) -> LevelFilter {
-    match name {
-        "off" => LevelFilter::OFF,
-        "error" => LevelFilter::ERROR,
-        "warn" => LevelFilter::WARN,
-        "debug" => LevelFilter::DEBUG,
-        "trace" => LevelFilter::TRACE,
-        _ => LevelFilter::INFO,
-    }
+    name.parse().unwrap_or(LevelFilter::INFO)
 }
 
 /// Creates the log, and the handle that changes its filter at run time.

@@ -8,6 +8,7 @@ use coreline_controller::deletion::{DeletionRequest, Ending};
 use coreline_controller::deletion_due::Reason;
 use coreline_dataplane::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage, unknown_partition};
 use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::shard::lifecycle::Lifecycle;
 use coreline_dataplane::{random, time};
 use coreline_metadata::config::{Config, effective};
 use coreline_metadata::{Endpoint, MetadataImage};
@@ -106,7 +107,7 @@ pub(super) async fn open<D: Disk>(
     disks: &OpenDisks<D>,
     (formatted, directory_id): (bool, [u8; 16]),
     (endpoints, freed): (Vec<Endpoint>, &[coreline_wire::TopicId]),
-    fail: impl Fn(Fatal) + 'static,
+    lifecycle: Arc<Lifecycle>,
 ) -> Result<(Boot, Metadata<D>), Fatal> {
     let (disk, dir) = disks.first();
     let salt = random::number().map_err(no_randomness)?;
@@ -128,7 +129,7 @@ pub(super) async fn open<D: Disk>(
         let controller = controller.clone();
         task_queue::spawn(Queue::Net, "metadata", async move {
             if let Err(error) = controller.run().await {
-                fail(Fatal::new(format!("controller failed: {error}")));
+                lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
             }
         })
     };
@@ -182,10 +183,8 @@ pub(super) async fn open<D: Disk>(
     check_founding_id(config, &image)?;
     disks.clear_earlier_lives(&image.noted_lives()).await.map_err(|error| judge_storage(&error))?;
     disks.enrol(time::now_ms()).await.map_err(|error| judge_storage(&error))?;
-    Ok((
-        Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() },
-        Metadata::Alone(controller, running, quorum),
-    ))
+    let boot = Boot { config: Arc::clone(config), image, inventory, removed, directory_id, damaged: Mutex::default() };
+    Ok((boot, Metadata::Alone(controller, running, quorum)))
 }
 
 pub(super) fn log_loss(lost: &[TopicPartition]) {

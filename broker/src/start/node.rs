@@ -59,9 +59,7 @@ pub(super) async fn open<D: Disk>(process: &Process, peers: &Rc<Peers>, disks: &
     let mut lost = disks.account_for(&mut inventory, newest.all_partitions().filter(|(_, p)| p.replicas.contains(&id)).map(|(tp, _)| tp));
     lost.retain(|partition| !emptied.contains(partition));
     lost.extend(emptied);
-    if !lost.is_empty() {
-        log_loss(&lost);
-    }
+    log_loss(&lost);
     let of_earlier_life = fence_earlier_lives(&mut startup, disks, &mut inventory);
     lost.extend(&of_earlier_life);
     if !lost.is_empty() {

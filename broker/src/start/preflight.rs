@@ -25,8 +25,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 /// The resources of the executors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// One CPU per shard; repeated when there are more shards than CPUs.
-    pub cpus: Vec<usize>,
+    /// The number of shards.
+    pub shards: usize,
     /// I/O memory registered per shard, bytes.
     pub io_memory: usize,
     /// File descriptors that the process may open.
@@ -47,7 +47,7 @@ const _: () = assert!(RINGS * IO_MEMORY as u64 == LOCKED_BYTES_PER_SHARD, "both 
 
 /// Checks the host and logs one line for each setting that costs latency or throughput. Changes nothing; takes up to half a second.
 ///
-/// Fatal findings and io_uring are skipped: [`check`] has tested them directly, which is surer than reading a kernel file.
+/// Fatal findings and io_uring are skipped: [`check_node`] has tested them directly, which is surer than reading a kernel file.
 pub fn advise(data_dir: &Path) {
     for line in startup::check(&Root::at("/"), &data_dir.to_string_lossy()).iter().filter(|line| !line.fatal && line.id != "io_uring") {
         tracing::warn!("host: {}", line.text);
@@ -129,7 +129,7 @@ pub fn lock_memory(wanted: bool) {
 }
 
 /// Grows the kernel's table of descriptors while the process has one thread. With more, each doubling of the table holds the shard that
-/// accepts a connection or opens a file for several milliseconds. Errors are reported by [`check`].
+/// accepts a connection or opens a file for several milliseconds. Errors are reported by [`check_node`].
 pub(crate) fn grow_descriptor_table() {
     /// Half a megabyte of kernel memory.
     const DESCRIPTORS: u64 = 65_536;
@@ -149,27 +149,13 @@ pub fn before_threads() {
 }
 
 /// Checks the host and prepares the process. `shards` is the setting, 0 for one per CPU; `path` is the data directory.
-pub fn check(shards: i32, path: &Path) -> Result<Plan, Fatal> {
-    check_beside(shards, path, &[])
-}
-
-/// The same for a data directory that may have the entries `named` before it is formatted.
-pub(crate) fn check_beside(shards: i32, path: &Path, named: &[String]) -> Result<Plan, Fatal> {
-    prepare_data_dir(check_host(shards, "auto")?, path, named)
-}
-
-/// The same with a node's settings.
 pub(super) fn check_node(config: &Config, shards: i32, path: &Path) -> Result<Plan, Fatal> {
-    let plan = prepare_data_dir(check_host(shards, &config.runtime_io)?, path, &named_files::in_data_dir(config))?;
-    io_mode::announce();
-    Ok(plan)
-}
-
-fn prepare_data_dir(plan: Plan, path: &Path, named: &[String]) -> Result<Plan, Fatal> {
-    let reports_residency = data_dir::prepare(path, named)?;
+    let plan = check_host(shards, &config.runtime_io)?;
+    let reports_residency = data_dir::prepare(path, &named_files::in_data_dir(config))?;
     if !reports_residency {
         tracing::warn!("the kernel does not report page cache residency for the data directory: old records are read with direct I/O");
     }
+    io_mode::announce();
     Ok(Plan { reports_residency, ..plan })
 }
 
@@ -180,25 +166,21 @@ fn check_host(shards: i32, io: &str) -> Result<Plan, Fatal> {
             "{CPU_TOPOLOGY} does not exist, so the CPU layout is unknown: mount /sys (`mount -t sysfs sysfs /sys`)"
         )));
     }
-    let cpus = plan_cpus(&super::cpus::allowed()?, shards)?;
+    let shards = count_shards(&super::cpus::allowed()?, shards)?;
     // It is resident from the start, which adds up over many shards.
-    let most = if cpus.len() > super::cpu_plan::CREW_SHARDS { IO_MEMORY_MIN } else { IO_MEMORY };
-    let io_memory = prepare_locked_memory(cpus.len() as u64).min(most);
+    let most = if shards > super::cpu_plan::CREW_SHARDS { IO_MEMORY_MIN } else { IO_MEMORY };
+    let io_memory = prepare_locked_memory(shards as u64).min(most);
     let descriptors = prepare_descriptors()?;
     io_mode::choose(io)?;
-    Ok(Plan { cpus, io_memory, descriptors, reports_residency: false })
+    Ok(Plan { shards, io_memory, descriptors, reports_residency: false })
 }
 
-/// One CPU for each shard, by number. A start has the better order of `cpu_plan.rs`.
-fn plan_cpus(allowed: &[usize], shards: i32) -> Result<Vec<usize>, Fatal> {
+/// One shard for each allowed CPU, unless their number is given.
+fn count_shards(allowed: &[usize], shards: i32) -> Result<usize, Fatal> {
     if allowed.is_empty() {
         return Err(Fatal::new("no CPU is available to this process: check taskset, cpusets or the container's CPU setting"));
     }
-    let count = match usize::try_from(shards) {
-        Ok(0) | Err(_) => allowed.len(),
-        Ok(count) => count,
-    };
-    Ok(allowed.iter().copied().cycle().take(count).collect())
+    Ok(usize::try_from(shards).ok().filter(|count| *count > 0).unwrap_or(allowed.len()))
 }
 
 /// The error for an executor that does not start after all checks.
@@ -277,16 +259,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_are_spread_over_the_allowed_cpus() {
+    fn shards_follow_the_allowed_cpus_unless_their_number_is_given() {
         for (allowed, shards, expected) in [
-            (&[0, 1][..], 0, Some(vec![0, 1])),
-            (&[2, 5, 7], 0, Some(vec![2, 5, 7])),
-            (&[2, 5, 7], 1, Some(vec![2])),
-            (&[2, 5], 5, Some(vec![2, 5, 2, 5, 2])),
+            (&[0, 1][..], 0, Some(2)),
+            (&[2, 5, 7], 0, Some(3)),
+            (&[2, 5, 7], 1, Some(1)),
+            (&[2, 5], 5, Some(5)),
             (&[], 0, None),
             (&[], 1, None),
         ] {
-            assert_eq!(plan_cpus(allowed, shards).ok(), expected, "{allowed:?}, {shards} shards");
+            assert_eq!(count_shards(allowed, shards).ok(), expected, "{allowed:?}, {shards} shards");
         }
     }
 

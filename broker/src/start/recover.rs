@@ -73,15 +73,8 @@ pub struct RecoverCommand {
     execute: bool,
 }
 
-/// Runs the command and returns its exit code.
-pub fn run(command: &RecoverCommand) -> i32 {
-    match recover(command) {
-        Ok(report) => coreline_cli::print(&report),
-        Err(failure) => coreline_cli::exit_code(Err(failure)),
-    }
-}
-
-fn recover(command: &RecoverCommand) -> Result<String, Failure> {
+/// Runs the command and returns its report.
+pub fn recover(command: &RecoverCommand) -> Result<String, Failure> {
     let RecoverCommand { data_dir: path, also, keystore, truststore, nodes, execute } = command;
     let (dir, shown) = (DataDir::new(path), path.display());
     let node = BrokerId::new(node_of(&dir)?);

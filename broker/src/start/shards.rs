@@ -40,7 +40,7 @@ use coreline_dataplane::security::oauth::Providers;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::lifecycle::{Event, Lifecycle, Phase};
 use coreline_dataplane::shard::messages::{ShardReply, ShardRequest};
-use coreline_dataplane::telemetry::TelemetryStore;
+use coreline_dataplane::shard::node::latency;
 use coreline_dataplane::tls::Certificates;
 use coreline_dataplane::{limits, random, record_path, sys, time};
 use coreline_metadata::Endpoint;
@@ -84,8 +84,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     coreline_dataplane::program::describe(env!("CORELINE_BUILD_COMMIT"), coreline_reactor::IoMode::current().name());
     // Held until the process ends.
     let _idle_bound = preflight::hold_cpu_latency(config.runtime_cpu_latency_us);
-    let dirs = dirs.take(&config, plan.cpus.len())?;
-    let count = u16::try_from(plan.cpus.len()).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
+    let dirs = dirs.take(&config, plan.shards)?;
+    let count = u16::try_from(plan.shards).map_err(|_| Fatal::new("too many shards: the limit is 65535"))?;
 
     let providers = Arc::new(Providers::start(&config).map_err(Fatal::new)?);
     let (mut operator_socket, _socket_file) = operator::bind(&config, dirs.node.original().dir.root())?.unzip();
@@ -100,7 +100,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let (mut admin_listeners, admin_bound) = bind_admin(&config)?;
     tracing::info!("admin on http://{admin_bound}");
     let mut networks = if config.is_clustered() { bind_cluster(&config, &certificates, count)? } else { Vec::new() }.into_iter();
-    super::console::start(&config, &certificates, listeners.first().map_or(&[], Vec::as_slice), &endpoints)?;
+    let bound = listeners.first().map_or(&[][..], Vec::as_slice);
+    super::console::start(&super::console::Node { config: &config, certificates: &certificates, bound, endpoints: &endpoints })?;
     let admin_calls = admin_listeners.pop().map(|socket| admin::listen(socket, guard)).transpose();
     let mut admin_calls = admin_calls.map_err(|error| Fatal::new(format!("admin listener: {error}")))?;
     let boot_id = if config.is_clustered() { boot_id() } else { [0; 16] };
@@ -113,11 +114,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let window = WindowSpec::new(config.quota_window_num, config.quota_window_size_seconds);
     let quota = ConnectionQuota::new(ConnectionLimits::from_settings(&config), window);
     quota.set_files_max(effective::connections_max(&config, plan.descriptors, u64::from(count)));
-    let buckets = Arc::new(QuotaRegistry::new(
-        window,
-        WindowSpec::new(config.controller_quota_window_num, config.controller_quota_window_size_seconds),
-    ));
-    let telemetry = Arc::new(TelemetryStore::default());
+    let controller_window = WindowSpec::new(config.controller_quota_window_num, config.controller_quota_window_size_seconds);
     let pulses = Pulse::for_shards(count);
     let entrances =
         Vec::from_iter(listeners.iter().take(1).flatten().filter_map(|listener| listener.socket.local_addr().ok()?.as_socket()));
@@ -129,9 +126,9 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
         lifecycle: Arc::clone(&lifecycle),
         endpoints,
         boot_id,
-        buckets,
+        buckets: Arc::new(QuotaRegistry::new(window, controller_window)),
         refused_batches: Arc::default(),
-        telemetry,
+        telemetry: Arc::default(),
         providers,
         kerberos,
         tier,
@@ -170,22 +167,20 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let data_dir = dirs.first().to_owned();
     let _ = std::thread::Builder::new().name("host-check".into()).spawn(move || preflight::advise(&data_dir));
     // Lock memory only after the start has released its temporary memory, because locked memory cannot be released.
-    let duties = shutdown::Duties {
-        before_serving: || {
-            private_files::narrow(&dirs.node.volumes()[0].dir);
-            preflight::lock_memory(config.runtime_memory_lock)
-        },
-        reload: || {
-            // Each port logs its own failure.
-            let _ = certificates.reload();
-            match process.boot.get().map(|boot| &boot.config) {
-                Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
-                None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
-                None => reload(&config, &reloads, read_again()),
-            }
-        },
+    let before_serving = || {
+        private_files::narrow(&dirs.node.volumes()[0].dir);
+        preflight::lock_memory(config.runtime_memory_lock)
     };
-    shutdown::supervise(&received, &lifecycle, (usize::from(count), config.is_clustered()), started, &duties)
+    let on_reload = || {
+        // Each port logs its own failure.
+        let _ = certificates.reload();
+        match process.boot.get().map(|boot| &boot.config) {
+            Some(config) => reload(config, &reloads, read_again().map(|fresh| fresh.with_node_id(config.broker_id()))),
+            None if config.is_clustered() => tracing::error!("configuration not reloaded: this node has not joined its cluster yet"),
+            None => reload(&config, &reloads, read_again()),
+        }
+    };
+    shutdown::supervise(&received, &lifecycle, (usize::from(count), config.is_clustered()), started, before_serving, on_reload)
         .inspect_err(|_| guarding::give_up(&lifecycle, &entrances))?;
     // The shards of a node that is stopped while it waits for its cluster end with the process.
     for thread in threads.into_iter().filter(|_| lifecycle.phase() == Phase::Flushed) {
@@ -404,42 +399,25 @@ fn thread_main(setup: Setup) {
 
 /// Runs a shard from start to end.
 async fn shard_main(setup: Setup) -> Result<(), Fatal> {
-    let Setup {
-        id,
-        segment_files,
-        sendfile,
-        process,
-        pulse,
-        mesh,
-        listeners,
-        admin,
-        operator,
-        network,
-        quota,
-        certificates,
-        reloads,
-        memory_dir,
-        dirs,
-        ..
-    } = setup;
+    let Setup { id, segment_files, sendfile, process, pulse, listeners, dirs, .. } = setup;
     let (config, lifecycle) = (Arc::clone(&process.config), Arc::clone(&process.lifecycle));
     let failed = |what: &str, error: &dyn std::fmt::Display| Fatal::new(format!("shard {id}: {what}: {error}"));
     task_queue::create(Arc::clone(&pulse));
     let timekeeping = clock::start();
     let pokes = watchdog::answer_pokes(id, Arc::clone(&pulse));
-    let mesh = record_path::join_mesh(mesh).await;
+    let mesh = record_path::join_mesh(setup.mesh).await;
     let known = Rc::new(OnceCell::new());
-    let admin = admin.map(|calls| admin::start(Arc::clone(&lifecycle), Rc::clone(&known), calls));
+    let admin = setup.admin.map(|calls| admin::start(Arc::clone(&lifecycle), Rc::clone(&known), calls));
 
     if mesh.count() == 1 && !dirs.node.are_several() {
         // Under full load, more of them gain 5 % of rate and make the p99 half as long again.
         coreline_reactor::allow_kernel_workers(1);
     }
-    let disks = dirs.open(memory_dir).await.map_err(|error| failed("data directory", &error))?;
+    let disks = dirs.open(setup.memory_dir).await.map_err(|error| failed("data directory", &error))?;
     let metrics = Rc::new(ShardMetrics::new(id.0));
-    let net = Net::new(&config, Rc::clone(&metrics), quota);
-    net.certificates.get_or_init(|| certificates);
-    let peers = network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
+    let net = Net::new(&config, Rc::clone(&metrics), setup.quota);
+    net.certificates.get_or_init(|| setup.certificates);
+    let peers = setup.network.map(|(sockets, identity)| Peers::new(id, identity, Rc::new(sockets)));
     let place = CoreResources { id, segment_files, sendfile, pulse, mesh: mesh.clone(), metrics, connections: net.clone(), peers, known };
     let core = Core::open(&process, place, disks, record_path::on_host()).await?;
     let shard = core.shard();
@@ -453,22 +431,18 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     task_queue::stalls().count_into(Rc::clone(&shard.metrics));
 
     let mut accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND);
-    accepting.push(task_queue::spawn(
-        Queue::Background,
-        "latency_samples",
-        coreline_dataplane::shard::node::latency::take_samples(Rc::clone(&shard)),
-    ));
+    accepting.push(task_queue::spawn(Queue::Background, "latency_samples", latency::take_samples(Rc::clone(&shard))));
     if id == ShardId::METADATA {
         accepting.push(task_queue::spawn(Queue::Background, "metrics_trends", admin::record_trends(Rc::clone(&shard))));
     }
-    if let Some(socket) = operator {
+    if let Some(socket) = setup.operator {
         shard.inspector.get_or_init(|| |shard| Box::pin(admin::inspect(shard)));
         accepting.push(operator::start(&shard, &net, socket));
     }
     accepting.extend(shard.quorum.is_some().then(|| task_queue::spawn(Queue::Background, "admin", report_catching_up(Rc::clone(&shard)))));
     net.lifecycle.get_or_init(|| Arc::clone(&lifecycle));
     let sweeping = task_queue::spawn(Queue::Background, "connection_sweep", Rc::clone(&net).sweep(id));
-    let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), reloads));
+    let following = task_queue::spawn(Queue::Background, "reload", follow_reloads(Rc::clone(&shard), setup.reloads));
 
     let _tidying = Crew::current().map(|_| task_queue::spawn(Queue::Background, "maintenance", give_back_after_start()));
 

@@ -85,21 +85,14 @@ impl Supervisor {
     }
 }
 
-/// Callbacks of the main thread.
-pub struct Duties<B, R> {
-    /// Called when every shard is ready to serve.
-    pub before_serving: B,
-    /// Called to reload the configuration.
-    pub reload: R,
-}
-
 /// Runs the process from its first phase to its last. Returns when every shard has ended, or immediately on a failure.
 pub fn supervise(
     events: &Receiver<Event>,
     lifecycle: &Arc<Lifecycle>,
     (shards, clustered): (usize, bool),
     started: Instant,
-    duties: &Duties<impl Fn(), impl Fn()>,
+    before_serving: impl Fn(),
+    reload: impl Fn(),
 ) -> Result<(), Fatal> {
     let mut supervisor = Supervisor::new(shards, clustered);
     let mut caught_up = !clustered;
@@ -131,14 +124,14 @@ pub fn supervise(
                 if serving {
                     notify::reloading();
                 }
-                (duties.reload)();
+                reload();
                 if serving {
                     notify::ready();
                 }
             }
             Some(Action::Advance(phase)) => {
                 if phase == Phase::Serving {
-                    (duties.before_serving)();
+                    before_serving();
                 }
                 lifecycle.advance(phase);
                 match phase {

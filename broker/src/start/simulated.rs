@@ -32,7 +32,6 @@ use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::lifecycle::{Event, Lifecycle, Phase};
 use coreline_dataplane::shard::messages::{ShardReply, ShardRequest};
 use coreline_dataplane::shard::node::guard::Guard;
-use coreline_dataplane::telemetry::TelemetryStore;
 use coreline_dataplane::{random, time};
 use coreline_metadata::config::{Config, Protocol};
 use coreline_metadata::{Endpoint, MetadataImage};
@@ -160,15 +159,14 @@ impl SimulatedBroker {
         simulation::set_disk(disks.first().0);
         let (events, received) = mpsc::channel();
         let lifecycle = Arc::new(Lifecycle::new(events));
-        let quota_window = WindowSpec::new(config.quota_window_num, config.quota_window_size_seconds);
-        let quota = ConnectionQuota::new(ConnectionLimits::from_settings(&config), quota_window);
         let window = WindowSpec::new(config.quota_window_num, config.quota_window_size_seconds);
+        let quota = ConnectionQuota::new(ConnectionLimits::from_settings(&config), window);
         let process = Process {
             endpoints: vec![endpoint],
             boot_id: cluster.map_or([0; 16], |(_, boot_id)| boot_id),
             buckets: Arc::new(QuotaRegistry::new(window, window)),
             refused_batches: Arc::default(),
-            telemetry: Arc::new(TelemetryStore::default()),
+            telemetry: Arc::default(),
             providers: Arc::default(),
             kerberos: Arc::default(),
             tier: coreline_dataplane::tier::NodeTier::open(&config).map_err(Fatal::new)?,
@@ -189,17 +187,9 @@ impl SimulatedBroker {
             cores.push(ConnectedCore { net: Rc::clone(&net), pulse: Arc::clone(&pulse), opened: Rc::clone(&opened) });
             let peers = peers.get(i).cloned();
             let life = async move {
-                let place = CoreResources {
-                    id,
-                    segment_files: SEGMENT_FILES,
-                    sendfile: false,
-                    pulse,
-                    mesh: end.join().await,
-                    metrics,
-                    connections: net.clone(),
-                    peers,
-                    known: Rc::default(),
-                };
+                let (mesh, connections, known) = (end.join().await, net.clone(), Rc::default());
+                let place =
+                    CoreResources { id, segment_files: SEGMENT_FILES, sendfile: false, pulse, mesh, metrics, connections, peers, known };
                 let lifecycle = Arc::clone(&process.lifecycle);
                 match live(process, place, disks, net, opened).await {
                     Ok(()) => lifecycle.report(Event::Ended(id)),
@@ -242,14 +232,8 @@ impl SimulatedBroker {
             && let Some(opened) = core.opened.get()
             && let Some(permit) = self.quota.free_permit()
         {
-            let serving = connection::serve(
-                Rc::clone(&opened.shard),
-                Rc::clone(&core.net),
-                Transport::Memory(ours),
-                state,
-                permit,
-                Stranger::known(),
-            );
+            let (shard, net) = (Rc::clone(&opened.shard), Rc::clone(&core.net));
+            let serving = connection::serve(shard, net, Transport::Memory(ours), state, permit, Stranger::known());
             simulation::spawn_on_shard(self.node, &core.pulse, serving).detach();
         }
         Transport::Memory(theirs)

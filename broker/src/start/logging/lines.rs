@@ -7,7 +7,8 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
 use coreline_dataplane::limits::{LOG_QUEUE_BYTES_MAX, LOG_QUEUE_LINES_MAX};
-use nix::sys::signal::{SigSet, SigmaskHow};
+
+use crate::start::data_dirs::without_signals;
 
 /// Retry interval for a full queue at the end of the process.
 const FULL_STEP: Duration = Duration::from_millis(5);
@@ -38,12 +39,9 @@ impl Lines {
     pub(super) fn start(out: impl Write + Send + 'static, missing: fn(u64) -> String) -> io::Result<Lines> {
         let (lines, waiting) = Lines::new();
         let account = Arc::clone(&lines.account);
-        // Another thread handles signals, but this one starts earlier: block them.
-        let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK).ok();
-        let spawned = std::thread::Builder::new().name("log".into()).spawn(move || write_out(&waiting, &account, out, missing));
-        // Restoring the previous mask cannot fail.
-        let _ = mask.map(|mask| mask.thread_set_mask());
-        spawned.map(|_| lines)
+        // Another thread handles signals, but this one starts earlier.
+        let start = || std::thread::Builder::new().name("log".into()).spawn(move || write_out(&waiting, &account, out, missing));
+        without_signals(start).map(|_| lines)
     }
 
     fn new() -> (Lines, Receiver<Message>) {
@@ -68,11 +66,7 @@ impl Lines {
 
     fn hand_in(&self, line: &[u8]) {
         let waiting = self.account.bytes.fetch_add(line.len(), Ordering::Relaxed);
-        let taken = waiting.saturating_add(line.len()) <= LOG_QUEUE_BYTES_MAX
-            && match self.queue.try_send(Message::Line(line.to_vec())) {
-                Ok(()) => true,
-                Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => false,
-            };
+        let taken = waiting.saturating_add(line.len()) <= LOG_QUEUE_BYTES_MAX && self.queue.try_send(Message::Line(line.to_vec())).is_ok();
         if !taken {
             self.account.bytes.fetch_sub(line.len(), Ordering::Relaxed);
             self.account.left_out.fetch_add(1, Ordering::Relaxed);

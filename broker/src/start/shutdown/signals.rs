@@ -74,9 +74,7 @@ pub fn watch(lifecycle: Arc<Lifecycle>) -> Result<(), Fatal> {
     let refused = |error: &dyn std::fmt::Display| Fatal::new(format!("cannot watch signals: {error}"));
     let service = is_service(Stat::from_file("/proc/self/stat").ok());
     let watched: SigSet = WATCHED.into_iter().collect();
-    watched.thread_block().map_err(|error| refused(&error))?;
-    let ignored: SigSet = [Signal::SIGXFSZ].into_iter().collect();
-    ignored.thread_block().map_err(|error| refused(&error))?;
+    (watched | Signal::SIGXFSZ).thread_block().map_err(|error| refused(&error))?;
     let watch = move || {
         while let Ok(signal) = watched.wait() {
             match request(signal, service) {
