@@ -10,7 +10,10 @@ use std::sync::Arc;
 use super::MetadataImage;
 
 /// Type of a part of an entity, as in Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize, strum::EnumString, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "kebab-case")]
 pub enum QuotaEntityType {
     /// A principal's name.
     User,
@@ -26,16 +29,12 @@ impl QuotaEntityType {
 
     /// The name in the protocol.
     pub fn name(self) -> &'static str {
-        match self {
-            QuotaEntityType::User => "user",
-            QuotaEntityType::ClientId => "client-id",
-            QuotaEntityType::Ip => "ip",
-        }
+        self.into()
     }
 
     /// The type with this name in the protocol.
     pub fn from_name(name: &str) -> Option<QuotaEntityType> {
-        QuotaEntityType::ALL.into_iter().find(|kind| kind.name() == name)
+        name.parse().ok()
     }
 }
 
@@ -78,7 +77,8 @@ impl fmt::Display for QuotaEntity {
 }
 
 /// What a quota limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 #[repr(u8)]
 pub enum QuotaKey {
     /// Bytes per second of produce requests.
@@ -105,18 +105,12 @@ impl QuotaKey {
 
     /// Kafka's name.
     pub fn name(self) -> &'static str {
-        match self {
-            QuotaKey::ProducerByteRate => "producer_byte_rate",
-            QuotaKey::ConsumerByteRate => "consumer_byte_rate",
-            QuotaKey::RequestPercentage => "request_percentage",
-            QuotaKey::ControllerMutationRate => "controller_mutation_rate",
-            QuotaKey::ConnectionCreationRate => "connection_creation_rate",
-        }
+        self.into()
     }
 
     /// The key with this name.
     pub fn from_name(name: &str) -> Option<QuotaKey> {
-        QuotaKey::ALL.into_iter().find(|key| key.name() == name)
+        name.parse().ok()
     }
 }
 

@@ -118,7 +118,8 @@ pub struct TopicImage {
 }
 
 /// Type of a configuration resource, with Kafka's codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize, strum::FromRepr)]
+#[repr(i8)]
 pub enum ConfigResourceKind {
     /// A topic, by name.
     Topic = 2,
@@ -133,13 +134,7 @@ pub enum ConfigResourceKind {
 impl ConfigResourceKind {
     /// The type with this Kafka code.
     pub fn from_code(code: i8) -> Option<ConfigResourceKind> {
-        match code {
-            2 => Some(ConfigResourceKind::Topic),
-            4 => Some(ConfigResourceKind::Broker),
-            16 => Some(ConfigResourceKind::ClientMetrics),
-            32 => Some(ConfigResourceKind::Group),
-            _ => None,
-        }
+        ConfigResourceKind::from_repr(code)
     }
 }
 

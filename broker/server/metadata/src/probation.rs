@@ -29,7 +29,8 @@ pub struct Verdict {
 }
 
 /// What follows from a [`Verdict`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum Effect {
     /// The node is set aside.
     Enforced,
@@ -39,28 +40,17 @@ pub enum Effect {
     Over,
 }
 
-impl Effect {
-    fn name(self) -> &'static str {
-        match self {
-            Effect::Enforced => "enforced",
-            Effect::Advised => "advised",
-            Effect::Over => "over",
-        }
-    }
-}
-
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} epoch={} count={} {}", self.effect.name(), self.epoch, self.count, self.reason)
+        write!(f, "{} epoch={} count={} {}", self.effect, self.epoch, self.count, self.reason)
     }
 }
 
 impl Verdict {
     fn parse(text: &str) -> Option<Verdict> {
         let mut words = text.splitn(4, ' ');
-        let name = words.next()?;
         Some(Verdict {
-            effect: [Effect::Enforced, Effect::Advised, Effect::Over].into_iter().find(|effect| effect.name() == name)?,
+            effect: words.next()?.parse().ok()?,
             epoch: words.next()?.strip_prefix("epoch=")?.parse().ok()?,
             count: words.next()?.strip_prefix("count=")?.parse().ok()?,
             reason: words.next()?.to_owned(),

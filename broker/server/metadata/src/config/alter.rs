@@ -16,7 +16,8 @@ use super::{Config, TOPIC_KEYS, kafka_absent, kerberos, registry, resource_keys}
 use crate::{ConfigResource, ConfigResourceKind, MetadataImage, objective, protocol_text};
 
 /// The operation of an IncrementalAlterConfigs entry (KIP-339).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum AlterOp {
     /// Sets the value.
     Set,
@@ -32,15 +33,6 @@ impl AlterOp {
     /// The operation with this protocol code.
     pub fn from_code(code: i8) -> Option<AlterOp> {
         [AlterOp::Set, AlterOp::Delete, AlterOp::Append, AlterOp::Subtract].get(usize::try_from(code).ok()?).copied()
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            AlterOp::Set => "SET",
-            AlterOp::Delete => "DELETE",
-            AlterOp::Append => "APPEND",
-            AlterOp::Subtract => "SUBTRACT",
-        }
     }
 }
 
@@ -166,8 +158,8 @@ pub fn incremental(
                 let key = scope.key(&entry.name).filter(|key| scope.is_list(key));
                 let Some(key) = key else {
                     let message = match scope {
-                        Scope::Broker | Scope::Brokers => format!("{} needs a list, and {} is not one", entry.op.name(), entry.name),
-                        _ => protocol_text::not_a_list(entry.op.name(), &entry.name),
+                        Scope::Broker | Scope::Brokers => format!("{} needs a list, and {} is not one", entry.op, entry.name),
+                        _ => protocol_text::not_a_list(entry.op, &entry.name),
                     };
                     return Err(AlterError::new(ErrorCode::InvalidConfig, message));
                 };
@@ -281,12 +273,8 @@ fn somebody_may_connect(config: &Config, image: &MetadataImage, scope: Scope, se
     let value = |name: &str| {
         let key = registry::broker_key(name)?;
         Some(with_topic_overrides(config, image, "", |others| {
-            let overrides = if scope == Scope::Broker {
-                Overrides { broker: Some(set), ..*others }
-            } else {
-                Overrides { cluster: Some(set), ..*others }
-            };
-            config.resolve_broker_key(key, &overrides).value
+            let (broker, cluster) = if scope == Scope::Broker { (Some(set), others.cluster) } else { (others.broker, Some(set)) };
+            config.resolve_broker_key(key, &Overrides { broker, cluster, ..*others }).value
         }))
     };
     let overrides = value("max.connections.per.ip.overrides").and_then(|value| value.text()).unwrap_or_default();

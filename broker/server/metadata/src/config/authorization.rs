@@ -19,7 +19,8 @@ pub const NOT_CHOSEN: &str = "authorization.mode must be chosen";
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// What happens to a request that the rules do not allow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Mode {
     /// Nothing is checked.
     #[default]
@@ -33,16 +34,12 @@ pub enum Mode {
 impl Mode {
     /// The value of the setting.
     pub fn word(self) -> &'static str {
-        match self {
-            Mode::Off => "off",
-            Mode::Report => "report",
-            Mode::On => "on",
-        }
+        self.into()
     }
 
     /// A word that this release does not know opens nothing.
     fn of_word(word: &str) -> Mode {
-        [Mode::Off, Mode::Report].into_iter().find(|mode| mode.word() == word).unwrap_or(Mode::On)
+        word.parse().unwrap_or(Mode::On)
     }
 
     /// The mode in the metadata log.

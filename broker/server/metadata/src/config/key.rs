@@ -3,14 +3,13 @@
 //! `broker_keys/`, `topic_keys.rs` and `resource_keys.rs` declare each key once with the [`settings!`] macro, which also generates the
 //! typed struct that the rest of the broker reads.
 
-use std::fmt;
-
 use super::kafka_absent;
 use super::value::{Value, parse_list};
 use crate::protocol_text;
 
 /// Type of a key's value, with its code in DescribeConfigs (v3+).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 #[repr(i8)]
 pub enum Kind {
     /// `true` or `false`.
@@ -36,28 +35,17 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Kind::Boolean => "boolean",
-            Kind::String => "string",
-            Kind::Int => "int",
-            Kind::Short => "short",
-            Kind::Long => "long",
-            Kind::Double => "double",
-            Kind::List => "list",
-        })
-    }
-}
-
 /// The unit of a key's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Unit {
     /// A plain number, a name or a switch.
+    #[strum(serialize = "")]
     None,
     /// Bytes.
     Bytes,
     /// Milliseconds.
+    #[strum(serialize = "milliseconds")]
     Ms,
     /// Seconds.
     Seconds,
@@ -72,15 +60,7 @@ pub enum Unit {
 impl Unit {
     /// Name for documentation; empty for [`Unit::None`].
     pub fn name(self) -> &'static str {
-        match self {
-            Unit::None => "",
-            Unit::Bytes => "bytes",
-            Unit::Ms => "milliseconds",
-            Unit::Seconds => "seconds",
-            Unit::Minutes => "minutes",
-            Unit::Hours => "hours",
-            Unit::Ratio => "ratio",
-        }
+        self.into()
     }
 }
 
@@ -312,10 +292,7 @@ impl Key {
 
     /// The default as a value. A test checks that every default is valid.
     pub fn default_value(&self) -> Value {
-        match self.spec.default {
-            None => Value::Unset,
-            Some(text) => self.parse(text).unwrap_or(Value::Unset),
-        }
+        self.spec.default.and_then(|text| self.parse(text).ok()).unwrap_or(Value::Unset)
     }
 
     /// Parses and validates a text as this key's value; the error has the reason without the key's name and the value.
@@ -380,10 +357,9 @@ impl Key {
                 Err(format!("The choices are {}", names.join(", ")))
             }
             (Valid::ListOf(_, false), Value::List(items)) if items.is_empty() => Err("The list must not be empty".into()),
-            (Valid::ListOf(names, _), Value::List(items)) => match items.iter().find(|i| !names.contains(&i.as_str())) {
-                Some(_) => Err(format!("The choices are {}", names.join(", "))),
-                None => Ok(()),
-            },
+            (Valid::ListOf(names, _), Value::List(items)) if items.iter().any(|item| !names.contains(&item.as_str())) => {
+                Err(format!("The choices are {}", names.join(", ")))
+            }
             (Valid::Check(check), value) if *value != Value::Unset => check(&value.to_string()),
             _ => Ok(()),
         }
@@ -400,60 +376,27 @@ pub trait Setting: Sized {
     fn from_value(key: &Key, value: &Value) -> Self;
 }
 
-macro_rules! integer_setting {
-    ($($ty:ty => $kind:ident),*) => {$(
+macro_rules! setting {
+    ($ty:ty, $kind:ident, $variant:pat => $converted:expr) => {
         impl Setting for $ty {
             const KIND: Kind = Kind::$kind;
+
             fn from_value(key: &Key, value: &Value) -> Self {
                 match value {
-                    Value::Int(n) => <$ty>::try_from(*n).expect("the value was parsed with the range of this type"),
-                    other => panic!("{} must be an integer, found {other:?}", key.name),
+                    $variant => $converted,
+                    other => panic!("{} must be of the type {}, found {other:?}", key.name, Self::KIND),
                 }
             }
         }
-    )*};
+    };
 }
-integer_setting!(i16 => Short, i32 => Int, i64 => Long);
-
-impl Setting for bool {
-    const KIND: Kind = Kind::Boolean;
-    fn from_value(key: &Key, value: &Value) -> Self {
-        match value {
-            Value::Bool(b) => *b,
-            other => panic!("{} must be a boolean, found {other:?}", key.name),
-        }
-    }
-}
-
-impl Setting for f64 {
-    const KIND: Kind = Kind::Double;
-    fn from_value(key: &Key, value: &Value) -> Self {
-        match value {
-            Value::Double(x) => *x,
-            other => panic!("{} must be a number, found {other:?}", key.name),
-        }
-    }
-}
-
-impl Setting for String {
-    const KIND: Kind = Kind::String;
-    fn from_value(key: &Key, value: &Value) -> Self {
-        match value {
-            Value::Text(t) => t.clone(),
-            other => panic!("{} must be a string, found {other:?}", key.name),
-        }
-    }
-}
-
-impl Setting for Vec<String> {
-    const KIND: Kind = Kind::List;
-    fn from_value(key: &Key, value: &Value) -> Self {
-        match value {
-            Value::List(items) => items.clone(),
-            other => panic!("{} must be a list, found {other:?}", key.name),
-        }
-    }
-}
+setting!(i16, Short, Value::Int(n) => i16::try_from(*n).expect("the value was parsed with the range of this type"));
+setting!(i32, Int, Value::Int(n) => i32::try_from(*n).expect("the value was parsed with the range of this type"));
+setting!(i64, Long, Value::Int(n) => *n);
+setting!(bool, Boolean, Value::Bool(b) => *b);
+setting!(f64, Double, Value::Double(x) => *x);
+setting!(String, String, Value::Text(text) => text.clone());
+setting!(Vec<String>, List, Value::List(items) => items.clone());
 
 impl<T: Setting> Setting for Option<T> {
     const KIND: Kind = T::KIND;

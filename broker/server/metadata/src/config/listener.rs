@@ -66,7 +66,8 @@ impl FromStr for HostPort {
 }
 
 /// A security protocol of Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE", ascii_case_insensitive)]
 pub enum Protocol {
     /// Neither encrypted nor authenticated.
     Plaintext,
@@ -79,16 +80,9 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    const ALL: [Protocol; 4] = [Protocol::Plaintext, Protocol::Ssl, Protocol::SaslPlaintext, Protocol::SaslSsl];
-
     /// Its name in settings.
     pub fn name(self) -> &'static str {
-        match self {
-            Protocol::Plaintext => "PLAINTEXT",
-            Protocol::Ssl => "SSL",
-            Protocol::SaslPlaintext => "SASL_PLAINTEXT",
-            Protocol::SaslSsl => "SASL_SSL",
-        }
+        self.into()
     }
 
     /// Whether connections are encrypted.
@@ -102,7 +96,7 @@ impl Protocol {
     }
 
     pub(super) fn find(name: &str) -> Option<Protocol> {
-        Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+        name.parse().ok()
     }
 }
 
