@@ -11,12 +11,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
-use coreline_metadata::MetadataImage;
 use coreline_metadata::config::alter::AlterError;
 use coreline_metadata::config::describe::{self, DescribedConfig};
 use coreline_metadata::config::effective::with_topic_overrides;
 use coreline_metadata::config::resource::{self, Target};
 use coreline_metadata::config::{Config, Value};
+use coreline_metadata::{ConfigResourceKind, MetadataImage};
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -49,7 +49,11 @@ const STEPS_OF_A_SETTING: usize = 2;
 
 /// An unknown resource type, which makes the whole request fail, as in Kafka.
 fn stranger(request: &DescribeConfigsRequest) -> Option<i8> {
-    request.resources.iter().map(|asked| asked.resource_type).find(|kind| *kind != BROKER_LOGGER && !resource::is_kind(*kind))
+    request
+        .resources
+        .iter()
+        .map(|asked| asked.resource_type)
+        .find(|kind| *kind != BROKER_LOGGER && ConfigResourceKind::from_code(*kind).is_none())
 }
 
 fn about(asked: &DescribeConfigsResource) -> DescribeConfigsResult {

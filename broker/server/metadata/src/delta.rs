@@ -44,17 +44,14 @@ impl MetadataDelta {
     pub fn full(image: &MetadataImage) -> MetadataDelta {
         MetadataDelta {
             topics_created: image.topics().map(|topic| topic.id).collect(),
-            topics_deleted: BTreeMap::new(),
-            topics_renamed: BTreeSet::new(),
             partitions_created: image.all_partitions().map(|(tp, _)| tp).collect(),
-            partitions_changed: BTreeSet::new(),
-            tiers_changed: BTreeSet::new(),
             configs_changed: image.configs().map(|(resource, _)| resource.clone()).collect(),
             brokers_changed: image.brokers().map(|broker| broker.id).collect(),
             features_changed: image.features().next().is_some(),
             client_quotas_changed: !image.client_quotas.is_empty(),
             security_changed: *image.security != SecurityImage::default(),
             controller_changed: image.controller_id != BrokerId::NONE,
+            ..MetadataDelta::default()
         }
     }
 
@@ -67,7 +64,7 @@ impl MetadataDelta {
         delta.topics_created = after.topics().map(|topic| topic.id).filter(|id| before.topic(*id).is_none()).collect();
         for (tp, partition) in after.all_partitions() {
             match before.partition(tp) {
-                None => delta.partition_created(tp),
+                None => _ = delta.partitions_created.insert(tp),
                 Some(was) if was != partition => delta.partition_changed(tp),
                 Some(_) => {}
             }
@@ -122,14 +119,6 @@ impl MetadataDelta {
         self.client_quotas_changed |= later.client_quotas_changed;
         self.security_changed |= later.security_changed;
         self.controller_changed |= later.controller_changed;
-    }
-
-    pub(crate) fn topic_created(&mut self, id: TopicId) {
-        self.topics_created.insert(id);
-    }
-
-    pub(crate) fn partition_created(&mut self, tp: TopicPartition) {
-        self.partitions_created.insert(tp);
     }
 
     pub(crate) fn partition_changed(&mut self, tp: TopicPartition) {

@@ -144,7 +144,6 @@ pub struct ConfigResource {
     /// Its kind.
     pub kind: ConfigResourceKind,
     /// Its name within the kind.
-    #[serde(with = "super::stored_arc")]
     pub name: Arc<str>,
 }
 
@@ -218,6 +217,21 @@ impl MetadataImage {
             return None;
         }
         self.topic_forms.get(topic_name::collision_form(name).as_str())
+    }
+
+    /// Enters a topic into the indexes by name. Returns the topic that had the name.
+    pub(crate) fn index_name(&mut self, name: &Arc<str>, id: TopicId) -> Option<TopicId> {
+        if topic_name::may_collide(name) {
+            self.topic_forms.insert(Arc::from(topic_name::collision_form(name)), Arc::clone(name));
+        }
+        self.topic_ids.insert(Arc::clone(name), id)
+    }
+
+    pub(crate) fn forget_name(&mut self, name: &str) {
+        self.topic_ids.remove(name);
+        if topic_name::may_collide(name) {
+            self.topic_forms.remove(topic_name::collision_form(name).as_str());
+        }
     }
 
     /// A topic's name by its id.

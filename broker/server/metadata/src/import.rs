@@ -150,9 +150,8 @@ pub(crate) fn between(before: &MetadataImage, after: &MetadataImage, delta: &mut
         let is_same_life = reborn == before.imports.reborn.get(&id);
         if reborn.is_some() && !is_same_life {
             delta.topic_deleted(was);
-            delta.topic_created(id);
-            (0..now.partitions.len() as i32)
-                .for_each(|partition| delta.partition_created(coreline_wire::TopicPartition { topic: id, partition }));
+            delta.topics_created.insert(id);
+            delta.partitions_created.extend(now.numbered().map(|(tp, _)| tp));
         }
         if was.name != now.name {
             delta.topics_renamed.insert(id);

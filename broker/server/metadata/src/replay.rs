@@ -11,7 +11,7 @@ use crate::deleted::{self, legacy};
 use crate::image::{ConfigMap, PartitionImage, TopicImage};
 use crate::node::DirectoryEpochs;
 use crate::record::MetadataRecord;
-use crate::{BrokerImage, ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, client_quota, topic_name};
+use crate::{BrokerImage, ConfigResource, Endpoint, MetadataDelta, MetadataImage, NodeFacts, client_quota};
 
 /// Applies a batch in order.
 pub fn replay_batch(image: &mut MetadataImage, delta: &mut MetadataDelta, records: &[MetadataRecord]) {
@@ -142,12 +142,9 @@ fn topic(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId, name
     }
     deleted::name_taken(image, name);
     let name: Arc<str> = Arc::from(name);
-    image.topic_ids.insert(Arc::clone(&name), id);
-    if topic_name::may_collide(&name) {
-        image.topic_forms.insert(Arc::from(topic_name::collision_form(&name)), Arc::clone(&name));
-    }
+    image.index_name(&name, id);
     image.topics.insert(id, Arc::new(TopicImage { id, name, partitions: Vec::new() }));
-    delta.topic_created(id);
+    delta.topics_created.insert(id);
 }
 
 fn partition(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &MetadataRecord) {
@@ -167,7 +164,7 @@ fn partition(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Meta
     let isr = if *replicas == **isr { Arc::clone(&replicas) } else { Arc::from(isr.as_slice()) };
     topic.partitions.push(PartitionImage::of(replicas, isr, *leader, *leader_epoch));
     image.partition_count += 1;
-    delta.partition_created(TopicPartition { topic: id, partition: *partition });
+    delta.partitions_created.insert(TopicPartition { topic: id, partition: *partition });
 }
 
 fn partition_change(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &MetadataRecord) {
@@ -219,10 +216,7 @@ pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta,
     if image.former_durability.contains_key(&id) {
         Arc::make_mut(&mut image.former_durability).remove(&id);
     }
-    image.topic_ids.remove(&*topic.name);
-    if topic_name::may_collide(&topic.name) {
-        image.topic_forms.remove(topic_name::collision_form(&topic.name).as_str());
-    }
+    image.forget_name(&topic.name);
     image.partition_count -= topic.partitions.len();
     let resource = ConfigResource::topic(&topic.name);
     if image.configs.remove(&resource).is_some() {

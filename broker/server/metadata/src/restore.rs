@@ -8,7 +8,7 @@ use coreline_wire::ids::{BrokerId, TopicPartition};
 use crate::client_quota::{QuotaEntity, QuotaValues};
 use crate::deleted::legacy;
 use crate::image::ConfigMap;
-use crate::{BrokerImage, ConfigResource, MetadataImage, PartitionImage, TopicImage, topic_name};
+use crate::{BrokerImage, ConfigResource, MetadataImage, PartitionImage, TopicImage};
 
 /// The image that is being filled.
 #[derive(Debug)]
@@ -30,10 +30,7 @@ impl Restore<'_> {
     pub fn add_topic(&mut self, topic: TopicImage) -> bool {
         let (id, name) = (topic.id, Arc::clone(&topic.name));
         self.0.partition_count += topic.partitions.len();
-        if topic_name::may_collide(&name) {
-            self.0.topic_forms.insert(Arc::from(topic_name::collision_form(&name)), Arc::clone(&name));
-        }
-        self.0.topic_ids.insert(name, id).is_none() && self.0.topics.insert(id, Arc::new(topic)).is_none()
+        self.0.index_name(&name, id).is_none() && self.0.topics.insert(id, Arc::new(topic)).is_none()
     }
 
     /// A partition of a topic that was added.

@@ -44,15 +44,10 @@ pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
 }
 
 /// The map. See the file's header for its costs.
+#[derive(Clone)]
 pub struct SharedMap<K, V> {
     buckets: Box<[Arc<BTreeMap<K, V>>]>,
     len: usize,
-}
-
-impl<K, V> Clone for SharedMap<K, V> {
-    fn clone(&self) -> Self {
-        SharedMap { buckets: self.buckets.clone(), len: self.len }
-    }
 }
 
 impl<K, V> Default for SharedMap<K, V> {
@@ -64,19 +59,17 @@ impl<K, V> Default for SharedMap<K, V> {
 
 impl<K: BucketKey + Clone, V: Clone> SharedMap<K, V> {
     /// The value of a key.
-    pub fn get<Q>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: BucketKey + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
-        Q: BucketKey + ?Sized,
     {
         self.buckets[bucket_of(key)].get(key)
     }
 
     /// The value of a key, to change it in place. Copies its bucket if an older clone uses it.
-    pub fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
+    pub fn get_mut<Q: BucketKey + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
-        Q: BucketKey + ?Sized,
     {
         let bucket = &mut self.buckets[bucket_of(key)];
         if !bucket.contains_key(key) {
@@ -96,10 +89,9 @@ impl<K: BucketKey + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Removes a key; returns its value.
-    pub fn remove<Q>(&mut self, key: &Q) -> Option<V>
+    pub fn remove<Q: BucketKey + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
-        Q: BucketKey + ?Sized,
     {
         let bucket = &mut self.buckets[bucket_of(key)];
         if !bucket.contains_key(key) {

@@ -15,8 +15,8 @@ pub struct Principal(Who);
 enum Who {
     Anonymous,
     Operator,
-    User(#[serde(with = "crate::stored_arc")] Arc<str>),
-    TokenOwner(#[serde(with = "crate::stored_arc")] Arc<str>),
+    User(Arc<str>),
+    TokenOwner(Arc<str>),
     Member(Arc<Member>),
 }
 

@@ -98,12 +98,8 @@ impl ConfigBuilder {
                 (false, _) => self.passed_over.push((PLACE.into(), name.clone(), "variables are settings only with --kafka-env")),
                 (true, None) => self.problem(name.clone(), key, "is not UTF-8".into()),
                 (true, Some(value)) => {
-                    file.lines.push(FileLine {
-                        key: key.clone(),
-                        value: FileValue::Plain(value.into()),
-                        line: names.len(),
-                        duplicate_of: None,
-                    });
+                    let value = FileValue::Plain(value.into());
+                    file.lines.push(FileLine { key: key.clone(), value, line: names.len(), duplicate_of: None });
                     names.push(name.as_str());
                 }
             }

@@ -201,14 +201,10 @@ fn scalar(value: &DeValue<'_>) -> FileValue {
     match value {
         DeValue::Boolean(b) => FileValue::Bool(*b),
         // TOML allows `1_000` and hexadecimal; the parser returns the digits without underscores, and the radix.
-        DeValue::Integer(n) => match i64::from_str_radix(n.as_str(), n.radix()) {
-            Ok(n) => FileValue::Int(n),
-            Err(_) => FileValue::Other("an integer beyond 64 bits"),
-        },
-        DeValue::Float(x) => match x.as_str().parse::<f64>() {
-            Ok(x) => FileValue::Float(x),
-            Err(_) => FileValue::Other("an invalid floating point number"),
-        },
+        DeValue::Integer(n) => {
+            i64::from_str_radix(n.as_str(), n.radix()).map_or(FileValue::Other("an integer beyond 64 bits"), FileValue::Int)
+        }
+        DeValue::Float(x) => x.as_str().parse().map_or(FileValue::Other("an invalid floating point number"), FileValue::Float),
         DeValue::String(text) => FileValue::Text(text.to_string()),
         DeValue::Datetime(_) => FileValue::Other("a date"),
         DeValue::Array(items) => {

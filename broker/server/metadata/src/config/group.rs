@@ -24,8 +24,7 @@ impl GroupDefaults {
     pub fn of(config: &Config) -> Self {
         let range = |key: &Key| BOUNDED.iter().find(|bounded| bounded.key == key.name).map_or(ANY, |bounded| bounded.range(config));
         let values = GROUP_KEYS.iter().map(|key| (config.resolve_group_key(key, None, &Overrides::default()).value, range(key))).collect();
-        let broker = ConfigResource { kind: ConfigResourceKind::Broker, name: config.node_id.to_string().into() };
-        GroupDefaults { values, broker: Some(broker) }
+        GroupDefaults { values, broker: Some(ConfigResource::broker(config.broker_id())) }
     }
 
     /// The settings of a group. Its own values are clamped, because the bounds may have changed since they were stored.
@@ -177,50 +176,22 @@ impl Bounded {
     }
 }
 
+const fn between(key: &'static str, min: &'static str, max: &'static str) -> Bounded {
+    Bounded { key, min: Some(min), max }
+}
+
 const ANY: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 
 const BOUNDED: &[Bounded] = &[
-    Bounded {
-        key: "consumer.session.timeout.ms",
-        min: Some("group.consumer.min.session.timeout.ms"),
-        max: "group.consumer.max.session.timeout.ms",
-    },
-    Bounded {
-        key: "consumer.heartbeat.interval.ms",
-        min: Some("group.consumer.min.heartbeat.interval.ms"),
-        max: "group.consumer.max.heartbeat.interval.ms",
-    },
-    Bounded { key: "share.session.timeout.ms", min: Some("group.share.min.session.timeout.ms"), max: "group.share.max.session.timeout.ms" },
-    Bounded {
-        key: "share.heartbeat.interval.ms",
-        min: Some("group.share.min.heartbeat.interval.ms"),
-        max: "group.share.max.heartbeat.interval.ms",
-    },
-    Bounded {
-        key: "streams.session.timeout.ms",
-        min: Some("group.streams.min.session.timeout.ms"),
-        max: "group.streams.max.session.timeout.ms",
-    },
-    Bounded {
-        key: "streams.heartbeat.interval.ms",
-        min: Some("group.streams.min.heartbeat.interval.ms"),
-        max: "group.streams.max.heartbeat.interval.ms",
-    },
-    Bounded {
-        key: "share.record.lock.duration.ms",
-        min: Some("group.share.min.record.lock.duration.ms"),
-        max: "group.share.max.record.lock.duration.ms",
-    },
-    Bounded {
-        key: "share.delivery.count.limit",
-        min: Some("group.share.min.delivery.count.limit"),
-        max: "group.share.max.delivery.count.limit",
-    },
-    Bounded {
-        key: "share.partition.max.record.locks",
-        min: Some("group.share.min.partition.max.record.locks"),
-        max: "group.share.max.partition.max.record.locks",
-    },
+    between("consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
+    between("consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
+    between("share.session.timeout.ms", "group.share.min.session.timeout.ms", "group.share.max.session.timeout.ms"),
+    between("share.heartbeat.interval.ms", "group.share.min.heartbeat.interval.ms", "group.share.max.heartbeat.interval.ms"),
+    between("streams.session.timeout.ms", "group.streams.min.session.timeout.ms", "group.streams.max.session.timeout.ms"),
+    between("streams.heartbeat.interval.ms", "group.streams.min.heartbeat.interval.ms", "group.streams.max.heartbeat.interval.ms"),
+    between("share.record.lock.duration.ms", "group.share.min.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"),
+    between("share.delivery.count.limit", "group.share.min.delivery.count.limit", "group.share.max.delivery.count.limit"),
+    between("share.partition.max.record.locks", "group.share.min.partition.max.record.locks", "group.share.max.partition.max.record.locks"),
     Bounded { key: "streams.num.standby.replicas", min: None, max: "group.streams.max.standby.replicas" },
 ];
 

@@ -15,24 +15,22 @@ pub(super) fn translate(file: &mut FileLines) -> Vec<(usize, String, String)> {
     }
     lines.retain_mut(|line| {
         let text = line.value.text();
-        let outcome = match line.key.as_str() {
+        match line.key.as_str() {
             "advertised.listeners" if text.is_empty() => return false,
             // A list in TOML may have its items apart.
-            "listeners" | "advertised.listeners" => {
-                line.value = FileValue::Plain(text);
-                Ok(())
-            }
+            "listeners" | "advertised.listeners" => line.value = FileValue::Plain(text),
             "process.roles" if text.trim() == "controller" => {
-                Err("is the configuration of a controller alone; coreline is both broker and controller: use the broker's file".to_owned())
+                let why = "is the configuration of a controller alone; coreline is both broker and controller: use the broker's file";
+                problems.push((line.line, line.key.clone(), why.to_owned()));
+                return false;
             }
             // An extra comma does not mean a second directory.
             "log.dirs" | "log.dir" if text.matches(',').count() == 1 && (text.starts_with(',') || text.ends_with(',')) => {
                 line.value = FileValue::Plain(text.replace(',', ""));
-                Ok(())
             }
-            _ => Ok(()),
-        };
-        outcome.map_err(|reason| problems.push((line.line, line.key.clone(), reason))).is_ok()
+            _ => {}
+        }
+        true
     });
     problems
 }

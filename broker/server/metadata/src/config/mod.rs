@@ -135,11 +135,8 @@ impl Config {
                 // Starting with defaults would use another data directory, as if all data were lost. /dev/null is accepted as an empty
                 // file.
                 Ok(text) if text.trim().is_empty() && path.is_file() => {
-                    builder.problem(
-                        name,
-                        "",
-                        "is empty, perhaps because saving it failed; omit --config to start with the defaults".into(),
-                    );
+                    let why = "is empty, perhaps because saving it failed; omit --config to start with the defaults";
+                    builder.problem(name, "", why.into());
                 }
                 Ok(text) => builder.file(&name, &text),
                 Err(TextError { line: Some(line), reason }) => builder.problem(format!("{name}:{line}"), "", reason),
@@ -244,8 +241,8 @@ const MS_PER_MINUTE: i64 = 60_000;
 const MS_PER_HOUR: i64 = 60 * MS_PER_MINUTE;
 
 /// Collects values from their sources in order of precedence, and all errors.
-#[derive(Debug)]
-pub struct ConfigBuilder {
+#[derive(Debug, Default)]
+pub(crate) struct ConfigBuilder {
     entries: Vec<Entry>,
     listener_entries: Vec<ListenerEntry>,
     problems: Vec<Problem>,
@@ -257,34 +254,20 @@ pub struct ConfigBuilder {
     providers: Providers,
 }
 
-impl Default for ConfigBuilder {
-    fn default() -> Self {
-        ConfigBuilder::new()
-    }
-}
-
 impl ConfigBuilder {
     /// All defaults.
-    pub fn new() -> ConfigBuilder {
+    fn new() -> ConfigBuilder {
         let entries = BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default }).collect();
-        ConfigBuilder {
-            entries,
-            listener_entries: Vec::new(),
-            problems: Vec::new(),
-            passed_over: Vec::new(),
-            secures_brokers: false,
-            kafka_quorum: Default::default(),
-            providers: Providers::default(),
-        }
+        ConfigBuilder { entries, ..ConfigBuilder::default() }
     }
 
     /// Adds an error.
-    pub fn problem(&mut self, place: String, key: &str, reason: String) {
+    fn problem(&mut self, place: String, key: &str, reason: String) {
         self.problems.push(Problem { place, key: key.to_string(), reason });
     }
 
     /// Applies the text of a file; `name` is the path as given by the operator.
-    pub fn file(&mut self, name: &str, text: &str) {
+    fn file(&mut self, name: &str, text: &str) {
         let mut file = match file::read(name, text) {
             Ok(file) => file,
             Err((line, reason)) => return self.problem(format!("{name}:{line}"), "", reason),
@@ -308,7 +291,7 @@ impl ConfigBuilder {
     }
 
     /// Applies one `--set KEY=VALUE`.
-    pub fn set(&mut self, pair: &str) {
+    fn set(&mut self, pair: &str) {
         match pair.split_once('=') {
             Some((key, value)) => self.apply(key.trim(), &FileValue::Plain(value.to_owned()), Source::Set, false),
             None => self.problem("--set".into(), "", format!("expected KEY=VALUE, found {pair:?}")),
@@ -316,14 +299,14 @@ impl ConfigBuilder {
     }
 
     /// Applies a dedicated flag for a key.
-    pub fn flag(&mut self, flag: &'static str, key: &str, value: &str) {
+    fn flag(&mut self, flag: &'static str, key: &str, value: &str) {
         let Some(index) = registry::broker_index(key) else {
             return self.problem(flag.into(), "", format!("stands for the unknown key {key}"));
         };
-        match found(BROKER_KEYS[index].parse(value), value) {
+        match BROKER_KEYS[index].parse(value) {
             _ if self.passes_over_empty(key, &FileValue::Plain(value.to_owned()), &Source::Flag(flag)) => {}
             Ok(value) => self.entries[index] = Entry { value, source: Source::Flag(flag) },
-            Err(reason) => self.problem(flag.into(), "", reason),
+            Err(reason) => self.problem(flag.into(), "", format!("{reason}, found {:?}", value.trim())),
         }
     }
 
@@ -412,7 +395,7 @@ impl ConfigBuilder {
     }
 
     /// The configuration, or all that is wrong with it.
-    pub fn finish(mut self) -> Result<Config, ConfigError> {
+    fn finish(mut self) -> Result<Config, ConfigError> {
         self.derive_listeners();
         let runs_alone = self.follow_kafka_quorum();
         let values: Vec<Value> = self.entries.iter().map(|e| e.value.clone()).collect();
@@ -433,18 +416,12 @@ impl ConfigBuilder {
                 settings.message_max_bytes, settings.socket_request_max_bytes
             ));
         }
+        let (of_offsets, of_transactions) = (settings.offsets_topic_replication_factor, settings.transaction_state_log_replication_factor);
+        let no_topics = "topics cannot be created without an explicit replication factor";
         let factors = [
-            (
-                "default.replication.factor",
-                settings.default_replication_factor,
-                "topics cannot be created without an explicit replication factor",
-            ),
-            ("offsets.topic.replication.factor", settings.offsets_topic_replication_factor.into(), "consumer groups cannot work"),
-            (
-                "transaction.state.log.replication.factor",
-                settings.transaction_state_log_replication_factor.into(),
-                "transactions cannot work",
-            ),
+            ("default.replication.factor", settings.default_replication_factor, no_topics),
+            ("offsets.topic.replication.factor", of_offsets.into(), "consumer groups cannot work"),
+            ("transaction.state.log.replication.factor", of_transactions.into(), "transactions cannot work"),
         ];
         for (name, factor, harm) in factors.into_iter().filter(|(_, factor, _)| *factor > 1 && settings.cluster_join.is_none()) {
             notes.push(format!("{name} is {factor}, but the cluster has one node: {harm}; set it to 1"));
@@ -465,17 +442,13 @@ impl ConfigBuilder {
         config.notes.extend(sasl::notes(&config).into_iter().chain(kerberos::notes(&config)));
         config.notes.extend(mistakes::shown_passwords(&config).into_iter().chain(exposure::note(&config)));
         config.notes.extend(exposure::client_auth_notes(&config));
-        self.problems.extend(relations(&config));
+        relations(&config).into_iter().for_each(|(key, reason)| self.problem(place_of(&config.entries, key), key, reason));
         self.problems.extend(mistakes::unknown_listeners(&config));
         if let Some((key, reason)) = exposure::check_between_nodes(&config, self.secures_brokers) {
             self.problem(place_of(&config.entries, key), key, reason);
         }
         if self.problems.is_empty() { Ok(config) } else { Err(ConfigError(self.problems)) }
     }
-}
-
-fn found(result: Result<Value, String>, value: &str) -> Result<Value, String> {
-    result.map_err(|reason| format!("{reason}, found {:?}", value.trim()))
 }
 
 /// A source without its line.
@@ -496,32 +469,24 @@ fn place_of(entries: &[Entry], key: &str) -> String {
 }
 
 /// Checks that values fit together.
-fn relations(config: &Config) -> Vec<Problem> {
-    let mut problems = Vec::new();
-    let mut check = |fits: bool, key: &str, reason: String| {
-        if !fits {
-            problems.push(Problem { place: place_of(&config.entries, key), key: key.to_string(), reason });
-        }
-    };
-    check(
-        config.group_min_session_timeout_ms <= config.group_max_session_timeout_ms,
-        "group.min.session.timeout.ms",
-        format!("must not exceed group.max.session.timeout.ms, which is {}", config.group_max_session_timeout_ms),
-    );
-    group::contradictions(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
-    check(
-        config.max_connections_per_ip > 0 || !config.max_connections_per_ip_overrides.is_empty(),
-        "max.connections.per.ip",
-        "can be 0 only if max.connections.per.ip.overrides is set: otherwise no client could connect".into(),
-    );
-    cluster::contradictions(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
-    check(
-        config.journal_max_bytes >= 3 * config.journal_file_bytes,
-        "journal.max.bytes",
-        format!("must be at least three times journal.file.bytes, which is {}", config.journal_file_bytes),
-    );
-    exposure::check(config).into_iter().for_each(|(key, reason)| check(false, key, reason));
-    problems
+fn relations(config: &Config) -> Vec<(&'static str, String)> {
+    let mut found = Vec::new();
+    if config.group_min_session_timeout_ms > config.group_max_session_timeout_ms {
+        let reason = format!("must not exceed group.max.session.timeout.ms, which is {}", config.group_max_session_timeout_ms);
+        found.push(("group.min.session.timeout.ms", reason));
+    }
+    found.extend(group::contradictions(config));
+    if config.max_connections_per_ip <= 0 && config.max_connections_per_ip_overrides.is_empty() {
+        let reason = "can be 0 only if max.connections.per.ip.overrides is set: otherwise no client could connect";
+        found.push(("max.connections.per.ip", reason.into()));
+    }
+    found.extend(cluster::contradictions(config));
+    if config.journal_max_bytes < 3 * config.journal_file_bytes {
+        let reason = format!("must be at least three times journal.file.bytes, which is {}", config.journal_file_bytes);
+        found.push(("journal.max.bytes", reason));
+    }
+    found.extend(exposure::check(config));
+    found
 }
 
 #[cfg(test)]

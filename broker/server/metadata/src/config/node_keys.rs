@@ -19,41 +19,23 @@ pub static NODE_KEYS: &[Key] = &[
     ),
     switch(FULL_KEY, "The node refuses records for lack of room, so other replicas lead and are in sync. Only the cluster sets it."),
     switch(SLOW_KEY, "The node's disk makes producers miss `latency.objective.ms`, so other replicas lead. Only the cluster sets it."),
-    Key {
-        name: PROBATION_KEY,
-        kind: Kind::String,
-        optional: false,
-        doc: "The last verdict on a node that was sick: its effect, the broker epoch, its number and its reason. Only the cluster sets it.",
-        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
-    },
-    Key {
-        name: DAMAGED_KEY,
-        kind: Kind::String,
-        optional: false,
-        doc: "The replicas that the node cannot read completely, until it has begun to copy them again. Only the cluster sets it.",
-        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
-    },
-    Key {
-        name: crate::cordon::REPORT_KEY,
-        kind: Kind::String,
-        optional: false,
-        doc: "Set while all data directories of the node are in `cordoned.log.dirs`, so it gets no new replicas. Only the cluster sets it.",
-        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
-    },
-    Key {
-        name: LAYOUT_KEY,
-        kind: Kind::String,
-        optional: false,
-        doc: "How a large or unequal node spreads partitions over its shards. Only the cluster sets it.",
-        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
-    },
-    Key {
-        name: crate::moved_shards::MOVED_SHARDS_KEY,
-        kind: Kind::String,
-        optional: false,
-        doc: "The partitions that the balancer has moved to another shard of the node since its start. Only the cluster sets it.",
-        spec: Spec::new("").dynamic().only_when_set().of_one_broker(),
-    },
+    report(
+        PROBATION_KEY,
+        "The last verdict on a node that was sick: its effect, the broker epoch, its number and its reason. Only the cluster sets it.",
+    ),
+    report(
+        DAMAGED_KEY,
+        "The replicas that the node cannot read completely, until it has begun to copy them again. Only the cluster sets it.",
+    ),
+    report(
+        crate::cordon::REPORT_KEY,
+        "Set while all data directories of the node are in `cordoned.log.dirs`, so it gets no new replicas. Only the cluster sets it.",
+    ),
+    report(LAYOUT_KEY, "How a large or unequal node spreads partitions over its shards. Only the cluster sets it."),
+    report(
+        crate::moved_shards::MOVED_SHARDS_KEY,
+        "The partitions that the balancer has moved to another shard of the node since its start. Only the cluster sets it.",
+    ),
     Key {
         name: VOTERS_KEY,
         kind: Kind::Int,
@@ -69,4 +51,8 @@ fn three_or_five(text: &str) -> Result<(), String> {
 
 const fn switch(name: &'static str, doc: &'static str) -> Key {
     Key { name, kind: Kind::Boolean, optional: false, doc, spec: Spec::new("false").dynamic().only_when_set().of_one_broker() }
+}
+
+const fn report(name: &'static str, doc: &'static str) -> Key {
+    Key { name, kind: Kind::String, optional: false, doc, spec: Spec::new("").dynamic().only_when_set().of_one_broker() }
 }

@@ -10,11 +10,6 @@ use super::Config;
 use super::alter::{AlterError, Scope};
 use crate::{ConfigResource, ConfigResourceKind, MetadataImage, topic_name};
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
-
 /// The resolved resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target<'a> {
@@ -59,47 +54,42 @@ impl Target<'_> {
 
 /// The resource of a DescribeConfigs entry.
 pub fn to_describe<'a>(config: &Config, image: &MetadataImage, kind: i8, name: &'a str) -> Result<Target<'a>, AlterError> {
-    let id = config.node_id;
-    match kind {
-        TOPIC => {
-            topic_name::validate(name).map_err(|reason| AlterError::new(ErrorCode::InvalidTopicException, reason))?;
-            // Kafka returns no message here, and clients show that of the error code.
-            existing(image, name).ok_or(AlterError { code: ErrorCode::UnknownTopicOrPartition, message: String::new() })
-        }
-        BROKER if name.is_empty() => Ok(Target::AllBrokers),
-        BROKER if broker_id(name)? == id => Ok(Target::ThisBroker),
-        BROKER if image.is_cluster() => other_broker(image, broker_id(name)?),
-        BROKER => refuse(format!("This is broker {id}, not {name}")),
-        CLIENT_METRICS if name.is_empty() => refuse("Name the subscription".into()),
-        CLIENT_METRICS => Ok(Target::ClientMetrics(name)),
-        GROUP if name.is_empty() => refuse("Name the group".into()),
-        GROUP => Ok(Target::Group(name)),
-        _ => refuse(format!("Resources of type {kind} have no settings")),
+    match resolve(config, image, kind, name)? {
+        // Kafka returns no message here, and clients show that of the error code.
+        Target::Topic(name) if image.topic_id(name).is_none() => Err(AlterError::new(ErrorCode::UnknownTopicOrPartition, "")),
+        Target::Group("") => refuse("Name the group".into()),
+        target => Ok(target),
     }
 }
 
 /// The resource of an AlterConfigs or IncrementalAlterConfigs entry. Like Kafka, check the settings first and then, with [`check_exists`],
 /// whether the topic exists.
 pub fn to_alter<'a>(config: &Config, image: &MetadataImage, kind: i8, name: &'a str) -> Result<Target<'a>, AlterError> {
-    let id = config.node_id;
-    match kind {
-        TOPIC if name.is_empty() => refuse("Name the topic; defaults for all topics are settings of the brokers".into()),
-        TOPIC => {
+    match (ConfigResourceKind::from_code(kind), name) {
+        (Some(ConfigResourceKind::Topic), "") => refuse("Name the topic; defaults for all topics are settings of the brokers".into()),
+        (Some(ConfigResourceKind::Group), "") => refuse("Name the group; defaults for all groups are settings of the brokers".into()),
+        _ => resolve(config, image, kind, name),
+    }
+}
+
+fn resolve<'a>(config: &Config, image: &MetadataImage, kind: i8, name: &'a str) -> Result<Target<'a>, AlterError> {
+    match ConfigResourceKind::from_code(kind) {
+        Some(ConfigResourceKind::Topic) => {
             topic_name::validate(name).map_err(|reason| AlterError::new(ErrorCode::InvalidTopicException, reason))?;
             Ok(Target::Topic(name))
         }
-        BROKER if name.is_empty() => Ok(Target::AllBrokers),
-        BROKER => match name.parse::<i32>() {
-            Ok(asked) if asked == id => Ok(Target::ThisBroker),
-            Ok(asked) if image.is_cluster() => other_broker(image, asked),
-            Ok(_) => refuse(format!("This is broker {id}, not {name}")),
+        Some(ConfigResourceKind::Broker) if name.is_empty() => Ok(Target::AllBrokers),
+        Some(ConfigResourceKind::Broker) => match name.parse().map(BrokerId::new) {
+            Ok(id) if id == config.broker_id() => Ok(Target::ThisBroker),
+            Ok(_) if !image.is_cluster() => refuse(format!("This is broker {}, not {name}", config.node_id)),
+            Ok(id) if image.broker(id).is_some() => Ok(Target::OtherBroker(id)),
+            Ok(id) => refuse(format!("Node {id} is not part of the cluster.")),
             Err(_) => refuse(format!("A broker is named by its number, not by '{name}'")),
         },
-        CLIENT_METRICS if name.is_empty() => refuse("Name the subscription".into()),
-        CLIENT_METRICS => Ok(Target::ClientMetrics(name)),
-        GROUP if name.is_empty() => refuse("Name the group; defaults for all groups are settings of the brokers".into()),
-        GROUP => Ok(Target::Group(name)),
-        _ => refuse(format!("Resources of type {kind} have no settings")),
+        Some(ConfigResourceKind::ClientMetrics) if name.is_empty() => refuse("Name the subscription".into()),
+        Some(ConfigResourceKind::ClientMetrics) => Ok(Target::ClientMetrics(name)),
+        Some(ConfigResourceKind::Group) => Ok(Target::Group(name)),
+        None => refuse(format!("Resources of type {kind} have no settings")),
     }
 }
 
@@ -111,26 +101,6 @@ pub fn check_exists(image: &MetadataImage, target: &Target<'_>) -> Result<(), Al
         }
         _ => Ok(()),
     }
-}
-
-/// Whether this resource type exists.
-pub fn is_kind(kind: i8) -> bool {
-    matches!(kind, TOPIC | BROKER | CLIENT_METRICS | GROUP)
-}
-
-fn existing<'a>(image: &MetadataImage, name: &'a str) -> Option<Target<'a>> {
-    image.topic_id(name).map(|_| Target::Topic(name))
-}
-
-fn other_broker<'a>(image: &MetadataImage, id: i32) -> Result<Target<'a>, AlterError> {
-    match image.broker(BrokerId::new(id)) {
-        Some(broker) => Ok(Target::OtherBroker(broker.id)),
-        None => refuse(format!("Node {id} is not part of the cluster.")),
-    }
-}
-
-fn broker_id(name: &str) -> Result<i32, AlterError> {
-    name.parse().map_err(|_| AlterError::new(ErrorCode::InvalidRequest, format!("A broker is named by its number, not by '{name}'")))
 }
 
 fn refuse<T>(message: String) -> Result<T, AlterError> {

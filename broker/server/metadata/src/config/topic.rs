@@ -4,17 +4,13 @@
 //! Dynamic values come from the metadata image and were validated when written. If another version wrote a value that is invalid here, it
 //! is ignored and the next level applies.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use super::key::Key;
 use super::value::Value;
 use super::{Config, Entry, Source, TOPIC_KEYS, TopicSettings, agreement, keeping, promise, registry};
 use crate::MetadataImage;
 use crate::partition::{MIN_ISR_BY_REPLICAS, min_isr};
 
-/// Dynamic settings of one topic, one broker or all brokers, as the metadata image keeps them.
-pub type ConfigMap = BTreeMap<Arc<str>, Arc<str>>;
+pub use crate::image::ConfigMap;
 
 /// The source of an effective value, with its code in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,8 +113,8 @@ impl Config {
     pub(crate) fn resolve_group_key(&self, key: &'static Key, own: Option<&ConfigMap>, overrides: &Overrides<'_>) -> Resolved {
         let mut synonyms = Vec::new();
         push_dynamic(&mut synonyms, key, own, ConfigSource::Group);
-        match key.synonym().and_then(|name| registry::broker_key(name).map(|broker| (name, broker))) {
-            Some((_, broker)) => self.push_broker_levels(&mut synonyms, broker, overrides),
+        match key.synonym().and_then(registry::broker_key) {
+            Some(broker) => self.push_broker_levels(&mut synonyms, broker, overrides),
             None => {
                 let name = key.synonym().unwrap_or(key.name);
                 synonyms.push(Synonym { name, value: key.default_value(), source: ConfigSource::Default });
@@ -160,8 +156,8 @@ impl Config {
         };
         synonyms.extend(of_file.map(|value| Synonym { name: key.name, value, source: ConfigSource::StaticBroker }));
         let default = self.lowered(key.name).cloned().unwrap_or_else(|| default_value(key, overrides));
-        if let value @ (Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::Text(_) | Value::List(_)) = default {
-            synonyms.push(Synonym { name: key.name, value, source: ConfigSource::Default });
+        if default != Value::Unset {
+            synonyms.push(Synonym { name: key.name, value: default, source: ConfigSource::Default });
         }
     }
 

@@ -1,5 +1,6 @@
 //! A configuration value and its text forms, in Kafka and in TOML.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// A value of any key, checked against the key's type.
@@ -22,22 +23,15 @@ pub enum Value {
 impl Value {
     /// The value as Kafka shows it; `None` if it is unset.
     pub fn text(&self) -> Option<String> {
-        match self {
-            Value::Unset => None,
-            value => Some(value.to_string()),
-        }
+        (*self != Value::Unset).then(|| self.to_string())
     }
 
     /// Removes duplicate items from a list, as Kafka does for its file.
     pub(crate) fn with_items_once(self) -> Value {
-        let Value::List(items) = self else { return self };
-        let mut once: Vec<String> = Vec::with_capacity(items.len());
-        for item in items {
-            if !once.contains(&item) {
-                once.push(item);
-            }
-        }
-        Value::List(once)
+        let Value::List(mut items) = self else { return self };
+        let mut seen = BTreeSet::new();
+        items.retain(|item| seen.insert(item.clone()));
+        Value::List(items)
     }
 
     /// The value as the right-hand side of a TOML line; `None` if it is unset.

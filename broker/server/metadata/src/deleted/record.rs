@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Note, Past, former_name, hidden_name};
 use crate::claim::Marker;
-use crate::{ConfigResource, MetadataDelta, MetadataImage, topic_name};
+use crate::{ConfigResource, MetadataDelta, MetadataImage};
 
 /// The leader epoch under a name is forgotten when this many others have been noted after it.
 const RETIRED_MAX: u64 = 4096;
@@ -111,14 +111,8 @@ fn retire(image: &mut MetadataImage, name: &str, epoch: LeaderEpoch) {
 fn rename(image: &mut MetadataImage, delta: &mut MetadataDelta, id: TopicId, name: &str) -> Option<()> {
     let name = Arc::<str>::from(name);
     let old = std::mem::replace(&mut Arc::make_mut(image.topics.get_mut(&id)?).name, Arc::clone(&name));
-    image.topic_ids.remove(&*old);
-    if topic_name::may_collide(&old) {
-        image.topic_forms.remove(topic_name::collision_form(&old).as_str());
-    }
-    image.topic_ids.insert(Arc::clone(&name), id);
-    if topic_name::may_collide(&name) {
-        image.topic_forms.insert(Arc::from(topic_name::collision_form(&name)), Arc::clone(&name));
-    }
+    image.forget_name(&old);
+    image.index_name(&name, id);
     let [from, to] = [old, name].map(|name| ConfigResource::topic(&name));
     if let Some(settings) = image.configs.remove(&from) {
         image.configs.insert(to.clone(), settings);

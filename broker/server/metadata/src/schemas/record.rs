@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coreline_registry::{SchemaId, Settings};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::{Digest, Index, SchemaImage, StoredSchema, VersionEntry};
 use crate::shared_map::BucketKey;
@@ -16,7 +16,6 @@ pub enum SchemaRecord {
         /// The id.
         id: SchemaId,
         /// The schema, which the log in memory and the image share.
-        #[serde(serialize_with = "crate::stored_arc::serialize", deserialize_with = "shared")]
         schema: Arc<StoredSchema>,
     },
     /// A version is added, soft-deleted, or brought back by an import. Its id never changes.
@@ -209,10 +208,6 @@ fn remove<K: BucketKey + Clone, T: Ord + Clone>(index: &mut Index<K, T>, key: &K
 
 fn settings_bytes(settings: &Settings) -> usize {
     ENTRY_BYTES + settings.subject.as_ref().map_or(0, String::len) + settings.config.size_bytes()
-}
-
-fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<StoredSchema>, D::Error> {
-    StoredSchema::deserialize(deserializer).map(Arc::new)
 }
 
 /// What a version, a retired id or the settings of a subject count without their texts.
