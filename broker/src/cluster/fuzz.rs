@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use coreline_dataplane::net::fuzz_input::{Input, travels};
 use coreline_dataplane::shard::transaction::relay;
-use coreline_metadata::config::ConfigBuilder;
+use coreline_metadata::config::Config;
 use coreline_metadata::record::{MetadataRecord, decode_batch, encode_batch};
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{Endpoint, MetadataDelta, MetadataImage, NodeFacts};
@@ -120,7 +120,7 @@ impl Randomness for Ids {
 
 /// Three nodes with the topics `a` and `b`.
 static FOUNDED: LazyLock<Cluster> = LazyLock::new(|| {
-    let configs = RegisteredConfigs(Arc::new(ConfigBuilder::new().finish().expect("the defaults are valid")));
+    let configs = RegisteredConfigs(Arc::new(Config::default()));
     let mut cluster = Cluster { image: MetadataImage::empty(), configs, ids: Ids(0), records: 0 };
     for node in 1..=3u8 {
         let answer = cluster.submit(&ControllerRequest::RegisterNode(NodeRegistration {

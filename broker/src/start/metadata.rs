@@ -111,28 +111,17 @@ pub(super) async fn open<D: Disk>(
 ) -> Result<(Boot, Metadata<D>), Fatal> {
     let (disk, dir) = disks.first();
     let salt = random::number().map_err(no_randomness)?;
-    let not_started = |error: QuorumError| match error {
-        QuorumError::Storage(error) => judge_metadata_log(&error),
-        error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
-    };
     relocation::discard_old_logs(disks).await.map_err(|error| Fatal::new(error.to_string()))?;
-    let partitions = dir.list_partitions(disk).await.map_err(|error| not_started(error.into()))?;
+    let partitions = dir.list_partitions(disk).await.map_err(|error| judge_quorum(error.into()))?;
     let unknown = |tp: &TopicPartition| unknown_partition(&dir.partition(*tp));
     let settings = QuorumConfig { founded: partitions.first().map(unknown), ..QuorumConfig::new(config.broker_id(), salt) };
-    let quorum = QuorumHandle::start(disk.clone(), &dir.quorum(), settings).await.map_err(not_started)?;
+    let quorum = QuorumHandle::start(disk.clone(), &dir.quorum(), settings).await.map_err(judge_quorum)?;
     let whole_history = quorum.has_whole_history();
     let controller = Controller::of_config(Rc::new(quorum.clone()), config);
     if controller.image().is_cluster() {
         return Err(belongs_to_cluster(dir));
     }
-    let running = {
-        let controller = controller.clone();
-        task_queue::spawn(Queue::Net, "metadata", async move {
-            if let Err(error) = controller.run().await {
-                lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
-            }
-        })
-    };
+    let running = run_controller(controller.clone(), lifecycle);
     // Before the registration, which replaces the listeners of the last run.
     super::authorization::settle(config, None, &controller.image(), controller.client()).await?;
     let mut incarnation = [0; 16];
@@ -169,7 +158,7 @@ pub(super) async fn open<D: Disk>(
     let knows_all = whole_history && image.knows_all_removed();
     let is_deleted = |tp: &TopicPartition| image.was_removed(tp.topic) || image.imports.reborn.contains_key(&tp.topic);
     if let Some(partition) = report.forgotten.iter().find(|tp| knows_all && !is_deleted(tp)) {
-        return Err(not_started(StorageError::corrupt(&dir.quorum(), None, unknown_partition(&path(partition))).into()));
+        return Err(judge_quorum(StorageError::corrupt(&dir.quorum(), None, unknown_partition(&path(partition))).into()));
     }
     log_recovery(report);
     let (removed, strange): (Vec<_>, Vec<_>) = report.unknown.iter().copied().partition(|id| image.was_removed(id.topic));
@@ -210,6 +199,22 @@ pub(super) fn belongs_to_cluster(dir: &DataDir) -> Fatal {
     Fatal::new(format!("{} belongs to a cluster: start this node with --join and the addresses of its nodes", dir.root().display()))
 }
 
-pub(super) fn no_randomness(error: random::Error) -> Fatal {
+pub(crate) fn no_randomness(error: random::Error) -> Fatal {
     Fatal::new(format!("cannot get random numbers from the operating system: {error}"))
+}
+
+pub(crate) fn judge_quorum(error: QuorumError) -> Fatal {
+    match error {
+        QuorumError::Storage(error) => judge_metadata_log(&error),
+        error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
+    }
+}
+
+/// Runs a controller in a task. Its failure ends the process.
+pub(crate) fn run_controller(controller: Controller, lifecycle: Arc<Lifecycle>) -> Task<()> {
+    task_queue::spawn(Queue::Net, "metadata", async move {
+        if let Err(error) = controller.run().await {
+            lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
+        }
+    })
 }

@@ -23,7 +23,7 @@ mod locked_memory;
 pub mod logging;
 pub mod maintenance;
 mod memory_dir;
-mod metadata;
+pub(crate) mod metadata;
 mod node;
 pub mod preflight;
 pub mod private_files;

@@ -492,7 +492,7 @@ fn describe_nodes(members: &[Member], standings: &[Standing], census: &Census, r
         });
         NodeStatus {
             node: member.id.get(),
-            state: standings[node].word().to_owned(),
+            state: standings[node].to_string(),
             replicas: census.replicas[node],
             leaders: census.leaders[node],
             busy: Vec::new(),

@@ -41,11 +41,14 @@ pub struct Member {
 }
 
 /// Only a node that is `Ready` is the target of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Standing {
     /// Nothing speaks against it.
+    #[strum(to_string = "live")]
     Ready,
     /// It has been live for a moment only.
+    #[strum(to_string = "just started")]
     Returned,
     /// It has a slow disk, or a replica that is out of sync. Such a node looks idle.
     Slow,
@@ -58,22 +61,8 @@ pub enum Standing {
     /// It is being decommissioned.
     Leaving,
     /// It is down, starting or stopping.
+    #[strum(to_string = "down")]
     Absent,
-}
-
-impl Standing {
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Standing::Ready => "live",
-            Standing::Returned => "just started",
-            Standing::Slow => "slow",
-            Standing::Drained => "drained",
-            Standing::Full => "full",
-            Standing::Cordoned => "cordoned",
-            Standing::Leaving => "leaving",
-            Standing::Absent => "down",
-        }
-    }
 }
 
 /// A partition.

@@ -128,7 +128,7 @@ impl MoveStatus {
     pub(super) fn of(metadata: &impl Metadata, step: &Step, state: &str) -> MoveStatus {
         MoveStatus {
             state: state.to_owned(),
-            kind: step.kind.word().to_owned(),
+            kind: step.kind.to_string(),
             topic: metadata.topic_name(step.partition).map(str::to_owned),
             partition: step.partition.partition,
             from: step.from.to_string(),

@@ -4,7 +4,8 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
 /// What moves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Kind {
     /// The lead, by a new order of the replicas. An election alone would be undone when preferred leaders return.
     Leader,
@@ -14,18 +15,6 @@ pub enum Kind {
     Replica,
     /// A replica, to another shard of its node.
     Shard,
-}
-
-impl Kind {
-    /// For tables and logs.
-    pub fn word(self) -> &'static str {
-        match self {
-            Kind::Leader => "leader",
-            Kind::Disk => "disk",
-            Kind::Replica => "replica",
-            Kind::Shard => "shard",
-        }
-    }
 }
 
 /// A disk or a shard of a node.

@@ -15,11 +15,12 @@ use coreline_metadata::planted::planted;
 use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 
-use crate::cluster::rpc::messages::{Encoded, Inquiry, Reply};
+use crate::cluster::rpc::messages::{Inquiry, Reply};
 use crate::cluster::{Member, Node};
 use crate::controller::room::{CANCEL_PERCENT, FILL_PERCENT, Room, Space};
 use crate::join::join_all;
 use crate::quorum::MetadataLog;
+use crate::quorum::stored::Blob;
 
 /// Time between two measurements for new topics.
 const DISKS_EVERY: Duration = Duration::from_secs(30);
@@ -80,7 +81,7 @@ impl<D: Disk> Node<D> {
     }
 }
 
-fn room_of(image: &MetadataImage, replies: Vec<(BrokerId, Encoded)>, with_replicas: bool) -> Room {
+fn room_of(image: &MetadataImage, replies: Vec<(BrokerId, Blob)>, with_replicas: bool) -> Room {
     let (mut disks, mut replicas) = (BTreeMap::new(), BTreeMap::new());
     for (id, encoded) in replies {
         let Ok(report) = postcard::from_bytes::<LoadReport>(&encoded.0) else { continue };

@@ -18,7 +18,7 @@ use coreline_storage::io::Disk;
 use coreline_wire::ids::BrokerId;
 
 use super::view::{Placements, View};
-use crate::cluster::rpc::messages::{Encoded, Inquiry, Reply};
+use crate::cluster::rpc::messages::{Inquiry, Reply};
 use crate::cluster::status::node_of;
 use crate::cluster::{Member, Node, TICK};
 use crate::controller::balance::BalanceMove;
@@ -26,6 +26,7 @@ use crate::controller::shard_moves::ShardMove;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
 use crate::join::join_all;
 use crate::quorum::MetadataLog;
+use crate::quorum::stored::Blob;
 
 /// Longest time between two looks at whether a round is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -117,12 +118,11 @@ impl<D: Disk> Node<D> {
             Reply::Load(encoded) => Ok(encoded),
             _ => Err("it is starting, or one of its shards does not respond".to_owned()),
         };
-        let replies: Vec<Result<Encoded, String>> = join_all(view.members().iter().map(|node| of_node(node.id))).await;
+        let replies: Vec<Result<Blob, String>> = join_all(view.members().iter().map(|node| of_node(node.id))).await;
         let mut planning = std::mem::take(balancer);
         let round = move || {
-            let decode = |encoded: Encoded| {
-                postcard::from_bytes::<LoadReport>(&encoded.0).map_err(|error| format!("its report is malformed: {error}"))
-            };
+            let decode =
+                |encoded: Blob| postcard::from_bytes::<LoadReport>(&encoded.0).map_err(|error| format!("its report is malformed: {error}"));
             let reports = replies.into_iter().map(|reply| reply.and_then(decode)).collect();
             let orders = planning.round(Round { now, settings, metadata: &view, asked, reports });
             (planning, orders)
@@ -229,7 +229,7 @@ impl<D: Disk> Node<D> {
 /// The answer to `Inquiry::Load`.
 pub(in crate::cluster) async fn answer_load(shard: &Shard, with_replicas: bool) -> Option<Reply> {
     let report = load::of_node(shard, if with_replicas { Ask::Replicas } else { Ask::Totals }).await?;
-    let encode = move || postcard::to_stdvec(&report).ok().map(|bytes| Reply::Load(Encoded(bytes)));
+    let encode = move || postcard::to_stdvec(&report).ok().map(|bytes| Reply::Load(Blob(bytes)));
     if with_replicas { blocking::compute(encode).await } else { encode() }
 }
 

@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use coreline_dataplane::error::{Fatal, advise_in_cluster, judge_metadata_log, judge_storage};
 use coreline_dataplane::peer::{Peers, Purpose};
 use coreline_dataplane::runtime::clock;
-use coreline_dataplane::runtime::task_queue::{self, Queue};
 use coreline_dataplane::shard::lifecycle::{Event, Lifecycle};
 use coreline_dataplane::{random, time};
 use coreline_metadata::config::Config;
@@ -46,6 +45,7 @@ use crate::controller::api::NodeRegistration;
 use crate::join::join_all;
 use crate::quorum::types::LogId;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
+use crate::start::metadata::{judge_quorum, no_randomness, run_controller};
 
 /// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
@@ -345,12 +345,7 @@ impl<D: Disk> NodeStartup<D> {
         let quorum = QuorumHandle::open_member(self.disk.clone(), &self.dir.quorum(), (member, founds), settings, network).await?;
         quorum.allow_elections(self.listens);
         let controller = Controller::of_config(Rc::new(quorum.clone()), &Arc::new(node.config.with_node_id(id)));
-        let (run, lifecycle) = (controller.clone(), Arc::clone(&node.lifecycle));
-        let running = task_queue::spawn(Queue::Net, "metadata", async move {
-            if let Err(error) = run.run().await {
-                lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
-            }
-        });
+        let running = run_controller(controller.clone(), Arc::clone(&node.lifecycle));
         *node.member.borrow_mut() = Some(Rc::new(Member { quorum, controller, running }));
         node.peers.identity().change(|hello| hello.member = Some(member));
         Ok(())
@@ -577,17 +572,6 @@ pub(crate) fn new_member_id() -> Result<u64, Fatal> {
     Ok(random::number().map_err(no_randomness)? >> 2 | 1 << 62)
 }
 
-fn no_randomness(error: random::Error) -> Fatal {
-    Fatal::new(format!("cannot get random numbers from the operating system: {error}"))
-}
-
 fn stored<T>(outcome: Result<T, StorageError>) -> Result<T, Fatal> {
     outcome.map_err(|error| judge_storage(&error))
-}
-
-fn judge_quorum(error: QuorumError) -> Fatal {
-    match error {
-        QuorumError::Storage(error) => judge_metadata_log(&error),
-        error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
-    }
 }

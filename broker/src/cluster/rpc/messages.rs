@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::sick::report::Evidence;
 use crate::controller::api::NodeRegistration;
 use crate::controller::{ControllerError, ControllerRequest, ControllerResponse};
+use crate::quorum::stored::Blob;
 
 /// Frame kind of calls and their replies.
 pub(in crate::cluster) const CONTROL: u16 = 2;
@@ -89,8 +90,8 @@ pub(in crate::cluster) enum Reply {
     LeaderEpoch(LeaderEpoch),
     /// Whether the node can connect to that other one.
     Reaches(bool),
-    /// The node's `LoadReport`.
-    Load(Encoded),
+    /// The node's `LoadReport`. A pool thread encodes and decodes it, so that a shard only copies it.
+    Load(Blob),
     /// False if the node refuses.
     LogMoves(bool),
     /// The balancer's `Status` as JSON.
@@ -101,22 +102,6 @@ pub(in crate::cluster) enum Reply {
     Probed { now_ms: i64 },
     /// The records that each partition would lose, where the node can tell.
     Losses(Vec<Option<u64>>),
-}
-
-/// A value that a pool thread encodes and decodes, so that a shard only copies it. serde would handle a `Vec<u8>` byte by byte.
-#[derive(Debug)]
-pub(in crate::cluster) struct Encoded(pub(in crate::cluster) Vec<u8>);
-
-impl Serialize for Encoded {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.0)
-    }
-}
-
-impl<'de> Deserialize<'de> for Encoded {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Encoded, D::Error> {
-        <&[u8]>::deserialize(deserializer).map(|bytes| Encoded(bytes.to_vec()))
-    }
 }
 
 /// What a node knows of the way to its cluster's leader.

@@ -105,13 +105,10 @@ impl<D: Disk> Node<D> {
                 // The features may have come on just before its registration.
                 Reply::Admission(too_old().unwrap_or(admission))
             }
-            (Call::Heartbeat { id, .. }, Some(member)) if member.quorum.image().is_set_aside(id) => {
-                let image = member.quorum.image();
-                Reply::SetAside { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
-            }
             (Call::Heartbeat { id, .. }, Some(member)) => {
                 let image = member.quorum.image();
-                Reply::Heartbeat { epoch: image.broker(id).map(|broker| broker.epoch), index: image.position.index }
+                let (epoch, index) = (image.broker(id).map(|broker| broker.epoch), image.position.index);
+                if image.is_set_aside(id) { Reply::SetAside { epoch, index } } else { Reply::Heartbeat { epoch, index } }
             }
             (Call::Submit(request), _) if is_leaders_own(&request) => Reply::NotLeader,
             (Call::Submit(request), Some(member)) => {

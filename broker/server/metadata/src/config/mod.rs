@@ -241,8 +241,8 @@ const MS_PER_MINUTE: i64 = 60_000;
 const MS_PER_HOUR: i64 = 60 * MS_PER_MINUTE;
 
 /// Collects values from their sources in order of precedence, and all errors.
-#[derive(Debug, Default)]
-pub(crate) struct ConfigBuilder {
+#[derive(Debug)]
+pub struct ConfigBuilder {
     entries: Vec<Entry>,
     listener_entries: Vec<ListenerEntry>,
     problems: Vec<Problem>,
@@ -254,11 +254,25 @@ pub(crate) struct ConfigBuilder {
     providers: Providers,
 }
 
+impl Default for ConfigBuilder {
+    fn default() -> Self {
+        ConfigBuilder::new()
+    }
+}
+
 impl ConfigBuilder {
     /// All defaults.
-    fn new() -> ConfigBuilder {
+    pub fn new() -> ConfigBuilder {
         let entries = BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default }).collect();
-        ConfigBuilder { entries, ..ConfigBuilder::default() }
+        ConfigBuilder {
+            entries,
+            listener_entries: Vec::new(),
+            problems: Vec::new(),
+            passed_over: Vec::new(),
+            secures_brokers: false,
+            kafka_quorum: Default::default(),
+            providers: Providers::default(),
+        }
     }
 
     /// Adds an error.
@@ -267,7 +281,7 @@ impl ConfigBuilder {
     }
 
     /// Applies the text of a file; `name` is the path as given by the operator.
-    fn file(&mut self, name: &str, text: &str) {
+    pub fn file(&mut self, name: &str, text: &str) {
         let mut file = match file::read(name, text) {
             Ok(file) => file,
             Err((line, reason)) => return self.problem(format!("{name}:{line}"), "", reason),
@@ -395,7 +409,7 @@ impl ConfigBuilder {
     }
 
     /// The configuration, or all that is wrong with it.
-    fn finish(mut self) -> Result<Config, ConfigError> {
+    pub fn finish(mut self) -> Result<Config, ConfigError> {
         self.derive_listeners();
         let runs_alone = self.follow_kafka_quorum();
         let values: Vec<Value> = self.entries.iter().map(|e| e.value.clone()).collect();
