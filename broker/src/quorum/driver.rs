@@ -195,7 +195,7 @@ impl<D: Disk> QuorumHandle<D> {
             mark,
             deciding_in: Rc::default(),
             handed_over_in: Rc::default(),
-            writer: start(store, machine).await?,
+            writer: Box::pin(start(store, machine)).await?,
         })
     }
 
@@ -309,8 +309,9 @@ pub(super) async fn open<D: Disk>(
     member: u64,
     config: &QuorumConfig,
 ) -> StorageResult<(LogStore<D>, StateMachine<D>)> {
-    let mut store = LogStore::open(disk.clone(), dir, member, config.salt, config.log).await?;
-    let machine = StateMachine::open(disk.clone(), dir).await?;
+    // Boxed, or the future of a node's start is nested too deeply for the compiler.
+    let mut store = Box::pin(LogStore::open(disk.clone(), dir, member, config.salt, config.log)).await?;
+    let machine = Box::pin(StateMachine::open(disk.clone(), dir)).await?;
     (store.retry, store.home) = (machine.snapshots.retry.clone(), Rc::clone(&machine.snapshots.home));
     Ok((store, machine))
 }
