@@ -23,11 +23,13 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use nix::fcntl::{Flock, FlockArg};
 
 use crate::error::{StorageError, StorageResult};
-use crate::io::{Disk, IoError, IoOp, regular};
+use crate::io::{Disk, IoError, IoOp, list_if_present, regular};
 use crate::limits::SMALL_FILE_BYTES_MAX;
 use crate::snapshot_file::{Snapshot, SnapshotFile, SnapshotKind};
 
@@ -179,14 +181,14 @@ impl DataDir {
     /// The partition that a directory name below `topics` stands for; `None` for any other name.
     pub fn parse_partition(name: &str) -> Option<TopicPartition> {
         let (id, number) = (name.get(..TOPIC_ID_CHARS)?, name.get(TOPIC_ID_CHARS..)?.strip_prefix('-')?);
-        let tp = TopicPartition { topic: parse_topic_id(id)?, partition: number.parse().ok().filter(|n| *n >= 0)? };
+        let tp = TopicPartition { topic: DataDir::parse_topic(id)?, partition: number.parse().ok().filter(|n| *n >= 0)? };
         // Only the one way to write it counts: no leading zeros, no stray bits.
         (tp.to_string() == name).then_some(tp)
     }
 
     /// A topic id as it is written in the name of a partition's folder.
     pub fn parse_topic(text: &str) -> Option<TopicId> {
-        (text.len() == TOPIC_ID_CHARS).then(|| parse_topic_id(text))?
+        URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok().map(TopicId)
     }
 
     /// Takes the directory for this process, creating it when missing. Blocking: call it before the executors start, and keep the lock
@@ -369,10 +371,7 @@ impl DataDir {
 
 /// The directories, or the other entries, that have the name of a partition.
 async fn list_named<D: Disk>(disk: &D, folder: &Path, is_dir: bool) -> StorageResult<Vec<TopicPartition>> {
-    let entries = match disk.list_dir(folder).await {
-        Err(error) if error.is_not_found() => Vec::new(),
-        entries => entries?,
-    };
+    let entries = list_if_present(disk, folder).await?;
     Ok(entries.iter().filter(|e| e.is_dir == is_dir).filter_map(|e| DataDir::parse_partition(&e.name)).collect())
 }
 
@@ -406,24 +405,6 @@ impl Meta {
             directory_id: head[0..16].try_into().ok()?,
         })
     }
-}
-
-/// Url-safe base64 without padding, 22 characters, back to a topic id.
-fn parse_topic_id(text: &str) -> Option<TopicId> {
-    let mut bits: u128 = 0;
-    for (i, byte) in text.bytes().enumerate() {
-        let group = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'-' => 62,
-            b'_' => 63,
-            _ => return None,
-        };
-        // 21 groups of six bits, then two bits and four zeros.
-        bits = if i < TOPIC_ID_CHARS - 1 { bits << 6 | u128::from(group) } else { bits << 2 | u128::from(group >> 4) };
-    }
-    (text.len() == TOPIC_ID_CHARS).then(|| TopicId(bits.to_be_bytes()))
 }
 
 /// The process that a lock file names.

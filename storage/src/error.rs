@@ -52,7 +52,7 @@ impl std::fmt::Display for IoOp {
 
 /// An operating-system error with the file and position it happened at.
 #[derive(Debug, thiserror::Error)]
-#[error("{op} of {}{}: {source}", path.display(), position.map(|p| format!(" at byte {p}")).unwrap_or_default())]
+#[error("{op} of {}{}: {source}", path.display(), at(position))]
 pub struct IoError {
     /// The operation.
     pub op: IoOp,
@@ -68,6 +68,11 @@ impl IoError {
     /// An error of `op` on `path`.
     pub fn new(op: IoOp, path: &Path, position: Option<u64>, source: std::io::Error) -> IoError {
         IoError { op, path: path.to_path_buf(), position, source }
+    }
+
+    /// The same for an error number, at no particular position.
+    pub(crate) fn os(op: IoOp, path: &Path, errno: i32) -> IoError {
+        IoError::new(op, path, None, std::io::Error::from_raw_os_error(errno))
     }
 
     /// True when the device is out of space or quota.

@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::data_dir::DataDir;
-use crate::io::{Disk, IoResult};
+use crate::io::{Disk, IoResult, list_if_present};
 
 /// A file's first line is this and the topic's name. The batches follow it.
 pub const FIRST_WORDS: &str = "coreline tail 1 ";
@@ -113,10 +113,7 @@ impl Tails {
 
     async fn list<D: Disk>(&self, disk: &D, dir: &DataDir) -> IoResult<()> {
         let added = self.known().added;
-        let entries = match disk.list_dir(&Tail::folder(dir)).await {
-            Err(error) if error.is_not_found() => Vec::new(),
-            listed => listed?,
-        };
+        let entries = list_if_present(disk, &Tail::folder(dir)).await?;
         let mut known = self.known();
         // Otherwise the list may lack a file that was finished meanwhile.
         if known.added == added {

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::rc::Rc;
 
 use crate::error::{StorageError, StorageResult};
-use crate::io::{DirEntry, Disk, DiskBuffer, DiskFile, OpenMode};
+use crate::io::{DirEntry, Disk, DiskFile, OpenMode, padded};
 use crate::limits::ALIGNMENT_MAX;
 use crate::log::LogInner;
 use crate::log::shard_logs::ShardLogs;
@@ -105,9 +104,7 @@ impl<'a, D: Disk> LogCopy<'a, D> {
                     format!("the file ends before byte {}", range.end),
                 ));
             }
-            let mut buffer = disk.buffer(bytes.len().next_multiple_of(disk.alignment()));
-            buffer.bytes_mut()[..bytes.len()].copy_from_slice(&bytes);
-            to.write_at(Rc::new(buffer), at).await?;
+            to.write_at(padded(disk, &bytes), at).await?;
         }
         Ok(to.truncate(range.end).await?)
     }

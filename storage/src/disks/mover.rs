@@ -99,7 +99,7 @@ impl<D: Disk> Stores<D> {
             let noted = async {
                 target.check_space_for(target.dir.root(), self.log(tp).map_or(0, |log| log.size_bytes())).await?;
                 target.disk.create_dir(&Staged::Partial.path(&target.dir, tp)).await?;
-                target.poison.guard(target.disk.sync_dir(&staging::folder(&target.dir)).await)
+                target.poison.guard(target.disk.sync_dir(&target.dir.moving()).await)
             };
             self.unless_lost(disk, noted).await??;
         }
@@ -182,7 +182,7 @@ impl<D: Disk> Stores<D> {
     async fn remove_partial(&self, tp: TopicPartition, disk: usize) -> StorageResult<()> {
         let target = self.working(disk)?.logs();
         target.disk.remove_dir_all(&Staged::Partial.path(&target.dir, tp)).await?;
-        Ok(target.disk.sync_dir(&staging::folder(&target.dir)).await?)
+        Ok(target.disk.sync_dir(&target.dir.moving()).await?)
     }
 
     /// False if the move was cancelled, or has to begin again because the log was cut.

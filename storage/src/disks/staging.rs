@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use coreline_wire::ids::TopicPartition;
 
 use crate::data_dir::DataDir;
-use crate::io::{Disk, IoResult};
+use crate::io::{Disk, IoResult, list_if_present};
 
 /// The state of a partition there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,12 +28,8 @@ impl Staged {
     }
 
     pub(crate) fn path(self, dir: &DataDir, tp: TopicPartition) -> PathBuf {
-        folder(dir).join(format!("{tp}.{}", self.extension()))
+        dir.moving().join(format!("{tp}.{}", self.extension()))
     }
-}
-
-pub(super) fn folder(dir: &DataDir) -> PathBuf {
-    dir.moving()
 }
 
 pub(crate) async fn list<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Vec<(TopicPartition, Staged)>> {
@@ -42,10 +38,7 @@ pub(crate) async fn list<D: Disk>(disk: &D, dir: &DataDir) -> IoResult<Vec<(Topi
         let staged = [Staged::Partial, Staged::Ready, Staged::Left].into_iter().find(|staged| staged.extension() == extension);
         DataDir::parse_partition(partition).zip(staged)
     };
-    match disk.list_dir(&folder(dir)).await {
-        Err(error) if error.is_not_found() => Ok(Vec::new()),
-        entries => Ok(entries?.iter().filter_map(|entry| parse(&entry.name)).collect()),
-    }
+    Ok(list_if_present(disk, &dir.moving()).await?.iter().filter_map(|entry| parse(&entry.name)).collect())
 }
 
 /// Renames a directory over whatever is there, durably.

@@ -367,7 +367,7 @@ impl<D: Disk> OpenDisks<D> {
             let round = roster.clone();
             for (index, disk, dir) in self.online() {
                 let written = async {
-                    disk.create_dir(&staging::folder(dir)).await?;
+                    disk.create_dir(&dir.moving()).await?;
                     Roster { own: ids[&index], ..round.clone() }.write(disk, dir).await?;
                     self.node.volumes[index].note_space(disk.space().await?);
                     dir.mark_one_of_several(disk).await
@@ -428,7 +428,7 @@ impl Inventory {
                 Staged::Partial | Staged::Left => {}
             }
             linked::remove_folder(disk, &path, tp).await?;
-            disk.sync_dir(&staging::folder(dir)).await?;
+            disk.sync_dir(&dir.moving()).await?;
         }
         Ok(())
     }

@@ -43,6 +43,7 @@ pub fn waits_for_readers() -> usize {
 #[derive(Clone)]
 pub struct ChunkPool(Arc<Shared>);
 
+#[derive(Default)]
 struct Shared {
     budget_bytes: AtomicUsize,
     /// Bytes of all live chunks, including those only held by slices, but without the blocks kept for reuse.
@@ -69,15 +70,7 @@ struct Free {
 impl ChunkPool {
     /// Creates a pool with at most `budget_bytes` bytes in chunks, plus half as much in slices whose chunks were dropped.
     pub fn new(budget_bytes: usize) -> ChunkPool {
-        ChunkPool(Arc::new(Shared {
-            budget_bytes: AtomicUsize::new(budget_bytes),
-            used_bytes: AtomicUsize::new(0),
-            lent_bytes: AtomicUsize::new(0),
-            free_bytes: AtomicUsize::new(0),
-            free: Mutex::default(),
-            spare_bytes: AtomicUsize::new(0),
-            slabs: Arc::default(),
-        }))
+        ChunkPool(Arc::new(Shared { budget_bytes: AtomicUsize::new(budget_bytes), ..Shared::default() }))
     }
 
     /// Creates an empty chunk of at least `capacity` bytes, rounded up to the alignment. `None` if the budget or the memory is exhausted.
@@ -234,8 +227,7 @@ impl Memory {
 
     /// The allocator would keep its pages for as long as any neighbour is in use.
     fn free_with_pages(self) {
-        // SAFETY: the call only reads a constant of the system.
-        let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(usize::MAX);
+        let page = super::page_cache::page_bytes() as usize;
         if self.start.addr().get().is_multiple_of(page) && self.layout.size().is_multiple_of(page) {
             // SAFETY: whole pages of an allocation that nobody else has, and whose content is not read again. A failure only keeps them.
             unsafe { libc::madvise(self.start.as_ptr().cast(), self.layout.size(), libc::MADV_DONTNEED) };

@@ -1,12 +1,11 @@
 //! Blocking calls of the file system, made on the executor's pool.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 
-use super::in_flight::{Watched, Work};
+use super::device::Calls;
 use super::{IoError, IoOp, IoResult, regular};
 
 /// Runs a blocking call on the executor's pool; a panic becomes an error.
@@ -15,22 +14,10 @@ pub(super) async fn blocking<T: Send + 'static>(
     path: &Path,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> IoResult<T> {
-    blocking_as(Work::of_call(op), op, path, call).await
+    Calls::default().blocking(op, path, call).await
 }
 
-/// The same, counted as this kind of work.
-pub(super) async fn blocking_as<T: Send + 'static>(
-    work: Work,
-    op: IoOp,
-    path: &Path,
-    call: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> IoResult<T> {
-    let calling = coreline_reactor::spawn_blocking(move || std::panic::catch_unwind(AssertUnwindSafe(call)));
-    let outcome = Watched::begin(work).during(calling).await;
-    outcome.unwrap_or_else(|_| Err(io::Error::other("the blocking call panicked"))).map_err(|e| IoError::new(op, path, None, e))
-}
-
-pub(super) async fn write_small(calls: &super::device::Calls, path: &Path, bytes: &[u8], sync: bool) -> IoResult<()> {
+pub(super) async fn write_small(calls: &Calls, path: &Path, bytes: &[u8], sync: bool) -> IoResult<()> {
     let (owned, bytes): (PathBuf, Vec<u8>) = (path.to_path_buf(), bytes.to_vec());
     let write = move || {
         let file = regular::open(File::options().write(true).create(true).truncate(true).mode(mode_of_new(&owned)), &owned);

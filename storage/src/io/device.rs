@@ -3,13 +3,13 @@
 
 use std::cell::OnceCell;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_reactor::Pool;
 
-use super::blocking::blocking_as;
 use super::in_flight::{self, Lanes, Watched, Work};
 use super::{IoError, IoOp, IoResult};
 
@@ -68,10 +68,15 @@ impl Calls {
         path: &Path,
         call: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> IoResult<T> {
-        let Some(device) = self.0.get() else { return blocking_as(work, op, path, call).await };
-        let outcome = self.begin(work).during(device.pool.run(|()| call())).await;
-        // The answer may have been there at once, and a loop of such calls must not keep the shard to itself.
-        coreline_reactor::turn().await;
+        let outcome = match self.0.get() {
+            None => self.begin(work).during(coreline_reactor::spawn_blocking(|| catch_unwind(AssertUnwindSafe(call)))).await,
+            Some(device) => {
+                let outcome = self.begin(work).during(device.pool.run(|()| call())).await;
+                // The answer may have been there at once, and a loop of such calls must not keep the shard to itself.
+                coreline_reactor::turn().await;
+                outcome
+            }
+        };
         outcome.unwrap_or_else(|_| Err(io::Error::other("the blocking call panicked"))).map_err(|e| IoError::new(op, path, None, e))
     }
 }

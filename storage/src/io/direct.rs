@@ -8,7 +8,7 @@ mod file;
 
 use std::cell::Cell;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
@@ -27,14 +27,13 @@ use super::block_sums;
 use super::blocking::{blocking, fine_if_absent, too_long, write_small};
 use super::check_threads::CheckThreads;
 use super::device::{Calls, Device};
-use super::disk_stats::DiskStats;
 use super::in_flight::Work;
 use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
 use super::shortage::{self, IdleFiles, Waiting};
 use super::write_threads::WriteThreads;
-use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, Sleep, closer, freeing, links, regular};
+use super::{DirEntry, Disk, DiskBuffer, IoError, IoOp, IoResult, OpenMode, Resolved, closer, freeing, links, regular};
 
 /// Largest single read submitted to the ring, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -52,7 +51,6 @@ pub struct DirectDisk(Rc<Inner>);
 struct Inner {
     probe: DiskProbe,
     started: Tick,
-    stats: Cell<DiskStats>,
     /// Opened before the first write, so that `syncfs` reports every write-back error since then.
     root: Arc<File>,
     flush_file: Arc<File>,
@@ -90,10 +88,6 @@ impl Drop for FileInner {
 }
 
 impl DiskBuffer for DmaBuffer {
-    fn len(&self) -> usize {
-        DmaBuffer::len(self)
-    }
-
     fn bytes(&self) -> &[u8] {
         self.as_bytes()
     }
@@ -133,7 +127,6 @@ impl DirectDisk {
         Ok(DirectDisk(Rc::new(Inner {
             probe,
             started: Tick::origin(),
-            stats: Cell::default(),
             root: Arc::new(dir),
             flush_file: Arc::new(flush_file),
             linked: linked.into(),
@@ -147,7 +140,7 @@ impl DirectDisk {
 
     /// Sets the directory for memory that outlives the process, in a tmpfs. Without it there is none. Only the first call counts.
     pub fn set_memory_dir(&self, dir: PathBuf) {
-        self.0.memory.set_dir(dir);
+        self.0.memory.dir.get_or_init(|| dir);
     }
 
     /// Keeps this disk apart from the others of its node. Only the first call counts.
@@ -163,15 +156,6 @@ impl DirectDisk {
         &self.0.probe
     }
 
-    /// Counters since the disk was opened.
-    pub fn stats(&self) -> DiskStats {
-        self.0.stats.get()
-    }
-
-    fn count<T>(&self, result: IoResult<T>, syncs: u64) -> IoResult<T> {
-        self.0.count(result, |stats, _| stats.syncs += syncs)
-    }
-
     /// Runs `call` with the path on the pool, and again after a shortage.
     async fn on_path<T: Send + 'static>(
         &self,
@@ -184,18 +168,6 @@ impl DirectDisk {
             self.0.calls.blocking(op, path, move || call(&owned)).await
         };
         shortage::outlast(self, Waiting::begin, attempt).await
-    }
-}
-
-impl Inner {
-    fn count<T>(&self, result: IoResult<T>, done: impl FnOnce(&mut DiskStats, &T)) -> IoResult<T> {
-        let mut stats = self.stats.get();
-        match &result {
-            Ok(value) => done(&mut stats, value),
-            Err(_) => stats.errors += 1,
-        }
-        self.stats.set(stats);
-        result
     }
 }
 
@@ -242,16 +214,11 @@ impl Disk for DirectDisk {
             let opened = watched.during(DirectFile::open_in(self.0.lane, path, flags, super::blocking::mode_of_new(path))).await;
             opened.map_err(|e| IoError::new(IoOp::Open, path, None, e))
         };
-        let opened = shortage::outlast(self, Waiting::begin, attempt).await;
-        let file = self.count(opened, 0)?;
+        let file = shortage::outlast(self, Waiting::begin, attempt).await?;
         Ok(DirectDiskFile(Rc::new(FileInner { file, path: Arc::from(path), disk: self.0.clone(), removed: Cell::new(false) })))
     }
 
-    async fn shared_memory(&self, dir: &Path, len: usize) -> IoResult<Option<SharedMemory>> {
-        self.0.memory.make(dir, len, 0).await
-    }
-
-    async fn shared_memory_with_later(&self, dir: &Path, len: usize, later: usize) -> IoResult<Option<SharedMemory>> {
+    async fn shared_memory(&self, dir: &Path, len: usize, later: usize) -> IoResult<Option<SharedMemory>> {
         self.0.memory.make(dir, len, later).await
     }
 
@@ -265,74 +232,64 @@ impl Disk for DirectDisk {
 
     async fn open_for_send(&self, path: &Path) -> IoResult<Arc<OwnedFd>> {
         let owned = path.to_path_buf();
-        let file = self
-            .0
-            .calls
-            .blocking(IoOp::Open, path, move || {
-                let file = File::options().read(true).custom_flags(libc::O_NOATIME).open(&owned).or_else(|e| {
-                    // Only the owner may use O_NOATIME.
-                    if super::probe::is_lacking(&e) { File::open(&owned) } else { Err(e) }
-                })?;
-                // Disables the kernel's read-ahead. The broker reads ahead itself, because only it knows how far the bytes are final,
-                // and it must know which pages are still being read. An error is harmless apart from that.
-                let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM);
-                Ok(file)
-            })
-            .await;
-        Ok(Arc::new(OwnedFd::from(self.count(file, 0)?)))
+        let open = move || {
+            let file = File::options().read(true).custom_flags(libc::O_NOATIME).open(&owned).or_else(|e| {
+                // Only the owner may use O_NOATIME.
+                if super::probe::is_lacking(&e) { File::open(&owned) } else { Err(e) }
+            })?;
+            // Disables the kernel's read-ahead. The broker reads ahead itself, because only it knows how far the bytes are final,
+            // and it must know which pages are still being read. An error is harmless apart from that.
+            let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM);
+            Ok(Arc::new(OwnedFd::from(file)))
+        };
+        self.0.calls.blocking(IoOp::Open, path, open).await
     }
 
     async fn block_sums(&self, file: &Arc<OwnedFd>, path: &Path, range: Range<u64>, block: u32) -> IoResult<(Vec<u32>, u64)> {
         let file = file.clone();
         let _watched = self.0.calls.begin_if_apart(Work::Read);
         let read = self.0.check_threads.run(move |throttle| Ok(block_sums::read(&file, range, block, throttle))).await;
-        let read = read.map_err(|e| IoError::new(IoOp::Read, path, None, e));
-        self.count(read.and_then(|sums| sums.map_err(|(at, e)| IoError::new(IoOp::Read, path, Some(at), e))), 0)
+        let sums = read.map_err(|e| IoError::new(IoOp::Read, path, None, e))?;
+        sums.map_err(|(at, e)| IoError::new(IoOp::Read, path, Some(at), e))
     }
 
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
-        let read = self
-            .on_path(IoOp::Read, path, move |path| {
-                let file = match regular::open(File::options().read(true), path) {
-                    Ok(file) => file,
-                    Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-                    Err(e) => return Err(e),
-                };
-                let len = file.metadata()?.len();
-                if len > len_max as u64 {
-                    return Err(too_long(len, len_max));
-                }
-                // The file may grow in the meantime: never read more than the limit.
-                let mut bytes = Vec::with_capacity(len as usize + 1);
-                file.take(len_max as u64 + 1).read_to_end(&mut bytes)?;
-                if bytes.len() > len_max {
-                    return Err(too_long(bytes.len() as u64, len_max));
-                }
-                Ok(Some(bytes))
-            })
-            .await;
-        self.count(read, 0)
+        let read = move |path: &Path| {
+            let file = match regular::open(File::options().read(true), path) {
+                Ok(file) => file,
+                Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+                Err(e) => return Err(e),
+            };
+            let len = file.metadata()?.len();
+            if len > len_max as u64 {
+                return Err(too_long(len, len_max));
+            }
+            // The file may grow in the meantime: never read more than the limit.
+            let mut bytes = Vec::with_capacity(len as usize + 1);
+            file.take(len_max as u64 + 1).read_to_end(&mut bytes)?;
+            if bytes.len() > len_max {
+                return Err(too_long(bytes.len() as u64, len_max));
+            }
+            Ok(Some(bytes))
+        };
+        self.on_path(IoOp::Read, path, read).await
     }
 
     async fn write_file(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        let result = shortage::outlast(self, Waiting::begin, async || write_small(&self.0.calls, path, bytes, true).await).await;
-        self.count(result, 1)
+        shortage::outlast(self, Waiting::begin, async || write_small(&self.0.calls, path, bytes, true).await).await
     }
 
     async fn write_file_unsynced(&self, path: &Path, bytes: &[u8]) -> IoResult<()> {
-        let result = shortage::outlast(self, Waiting::begin, async || write_small(&self.0.calls, path, bytes, false).await).await;
-        self.count(result, 0)
+        shortage::outlast(self, Waiting::begin, async || write_small(&self.0.calls, path, bytes, false).await).await
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         let target = to.to_path_buf();
-        let result = self.on_path(IoOp::Rename, from, move |from| freeing::of_file(&target, || std::fs::rename(from, &target))).await;
-        self.count(result, 0)
+        self.on_path(IoOp::Rename, from, move |from| freeing::of_file(&target, || std::fs::rename(from, &target))).await
     }
 
     async fn remove_file(&self, path: &Path) -> IoResult<()> {
-        let result = self.on_path(IoOp::Remove, path, |path| freeing::of_file(path, || fine_if_absent(std::fs::remove_file(path)))).await;
-        self.count(result, 0)
+        self.on_path(IoOp::Remove, path, |path| freeing::of_file(path, || fine_if_absent(std::fs::remove_file(path)))).await
     }
 
     async fn create_dir(&self, path: &Path) -> IoResult<()> {
@@ -340,28 +297,24 @@ impl Disk for DirectDisk {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
             other => other,
         };
-        self.count(self.on_path(IoOp::CreateDir, path, create).await, 0)
+        self.on_path(IoOp::CreateDir, path, create).await
     }
 
     async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
         let remove = |path: &Path| freeing::of_folder(path, || fine_if_absent(std::fs::remove_dir_all(path)));
-        self.count(self.on_path(IoOp::Remove, path, remove).await, 0)
+        self.on_path(IoOp::Remove, path, remove).await
     }
 
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
-        self.count(self.on_path(IoOp::List, path, regular::list).await, 0)
+        self.on_path(IoOp::List, path, regular::list).await
     }
 
     async fn list_dirs(&self, paths: &[PathBuf]) -> Vec<IoResult<Vec<DirEntry>>> {
         // One call to the pool for all directories.
         let owned = paths.to_vec();
-        let listed = self
-            .0
-            .calls
-            .blocking(IoOp::List, &self.0.probe.root, move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>()))
-            .await;
-        let whole = |path: &PathBuf, list: io::Result<_>| self.count(list.map_err(|e| IoError::new(IoOp::List, path, None, e)), 0);
-        let mut lists: Vec<_> = match listed {
+        let list = move || Ok(owned.iter().map(|path| regular::list(path)).collect::<Vec<_>>());
+        let whole = |path: &PathBuf, list: io::Result<_>| list.map_err(|e| IoError::new(IoOp::List, path, None, e));
+        let mut lists: Vec<_> = match self.0.calls.blocking(IoOp::List, &self.0.probe.root, list).await {
             Ok(lists) => paths.iter().zip(lists).map(|(path, list)| whole(path, list)).collect(),
             Err(error) => paths.iter().map(|path| whole(path, Err(io::Error::other(error.to_string())))).collect(),
         };
@@ -383,24 +336,20 @@ impl Disk for DirectDisk {
             opened.map_err(|e| IoError::new(IoOp::Open, path, None, e))
         };
         let flushed = shortage::outlast(self, Waiting::begin, attempt).await.map_err(|error| error.source).flatten();
-        self.count(flushed.map_err(|e| IoError::new(IoOp::Sync, path, None, e)), 1)
+        flushed.map_err(|e| IoError::new(IoOp::Sync, path, None, e))
     }
 
     async fn sync_all(&self) -> IoResult<()> {
         let (root, flush_file) = (self.0.root.clone(), self.0.flush_file.clone());
         let linked = self.0.linked.clone();
-        let result = self
-            .0
-            .calls
-            .blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, move || {
-                linked.iter().try_for_each(links::sync_file_system)?;
-                nix::unistd::syncfs(&*root)?;
-                // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device.
-                // `fdatasync` of a regular file always sends one, also on ext4.
-                flush_file.sync_data()
-            })
-            .await;
-        self.count(result, 1)
+        let sync = move || {
+            linked.iter().try_for_each(links::sync_file_system)?;
+            nix::unistd::syncfs(&*root)?;
+            // If direct overwrites changed no metadata, XFS considers its log clean and `syncfs` sends no flush to the device.
+            // `fdatasync` of a regular file always sends one, also on ext4.
+            flush_file.sync_data()
+        };
+        self.0.calls.blocking_as(Work::SyncAll, IoOp::Sync, &self.0.probe.root, sync).await
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -408,8 +357,8 @@ impl Disk for DirectDisk {
     }
 
     async fn modified_ms(&self, path: &Path) -> IoResult<Option<i64>> {
-        let found = self.on_path(IoOp::List, path, |path| std::fs::metadata(path)?.modified()).await;
-        let since = self.count(found, 0)?.duration_since(std::time::UNIX_EPOCH).ok();
+        let found = self.on_path(IoOp::List, path, |path| std::fs::metadata(path)?.modified()).await?;
+        let since = found.duration_since(std::time::UNIX_EPOCH).ok();
         Ok(since.and_then(|since| i64::try_from(since.as_millis()).ok()))
     }
 
@@ -435,18 +384,14 @@ impl Disk for DirectDisk {
 
     async fn space(&self) -> IoResult<DiskSpace> {
         let root = self.0.root.clone();
-        let found = self
-            .0
-            .calls
-            .blocking(IoOp::List, &self.0.probe.root, move || {
-                let found = nix::sys::statvfs::fstatvfs(&*root)?;
-                // Without free inodes no file can be created. Some file systems do not count inodes.
-                let has_inodes = found.files() == 0 || found.files_available() > 0;
-                let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-                Ok(DiskSpace { free: if has_inodes { bytes(found.blocks_available()) } else { 0 }, total: bytes(found.blocks()) })
-            })
-            .await;
-        self.count(found, 0)
+        let look = move || {
+            let found = nix::sys::statvfs::fstatvfs(&*root)?;
+            // Without free inodes no file can be created. Some file systems do not count inodes.
+            let has_inodes = found.files() == 0 || found.files_available() > 0;
+            let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+            Ok(DiskSpace { free: if has_inodes { bytes(found.blocks_available()) } else { 0 }, total: bytes(found.blocks()) })
+        };
+        self.0.calls.blocking(IoOp::List, &self.0.probe.root, look).await
     }
 
     async fn sleep(&self, duration: Duration) {
@@ -454,6 +399,6 @@ impl Disk for DirectDisk {
         if duration.is_zero() {
             return coreline_reactor::turn().await;
         }
-        Sleep::new(duration).await;
+        coreline_reactor::sleep(duration).await;
     }
 }

@@ -66,8 +66,6 @@ fn files_are_written_read_and_flushed() {
         assert_eq!(large.len(), 3 * a);
         file.truncate(a as u64).await.unwrap();
         assert_eq!(dsync.size().await.unwrap(), a as u64);
-        let stats = disk.stats();
-        assert_eq!((stats.writes, stats.bytes_written, stats.syncs, stats.errors), (3, 4 * a as u64, 1, 0));
     });
 }
 
@@ -104,7 +102,6 @@ fn errors_name_operation_path_and_position() {
         let refused = reader.write_at(filled(&disk, 4096, 1), 8192).await.unwrap_err();
         assert_eq!((refused.op, refused.position, refused.source.raw_os_error()), (IoOp::Write, Some(8192), Some(libc::EBADF)));
         assert!(disk.list_dir(&root.join("none")).await.unwrap_err().is_not_found());
-        assert!(disk.stats().errors >= 4);
         let gone = DirectDisk::open(Path::new("/nonexistent/data")).await.err().unwrap();
         assert!(gone.is_not_found(), "{gone}");
     });

@@ -17,12 +17,13 @@ use std::time::{Duration, Instant};
 
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, FsType, fstatfs};
 
+use super::page_cache::page_bytes;
 use super::priority;
 
 /// A socket may still have pages of the file from `sendfile`. A cut within a folio would zero its rest, and with pages of 4 KiB no folio
 /// crosses a multiple of this.
 const STEP_BYTES: u64 = 2 << 20;
-const PAGE_BYTES: i64 = 4096;
+const PAGE_BYTES: u64 = 4096;
 /// After a step the device has so many times as long for others, but at most the second value.
 const PAUSE: (u32, Duration) = (8, Duration::from_millis(20));
 /// There are no pauses while a device has more than this to free.
@@ -119,15 +120,11 @@ fn has_room(file: &File) -> bool {
     is_local && found.blocks_available() >= found.blocks() / ROOM_MIN.0 && free_bytes >= ROOM_MIN.1
 }
 
-fn has_small_pages() -> bool {
-    // SAFETY: it only returns a number.
-    unsafe { libc::sysconf(libc::_SC_PAGESIZE) == PAGE_BYTES }
-}
-
 impl Held {
     /// `None` for a file that is better freed at once.
     fn open(path: &Path) -> Option<Held> {
-        let found = fs::symlink_metadata(path).ok().filter(|found| found.is_file() && found.len() > STEP_BYTES && has_small_pages())?;
+        let found =
+            fs::symlink_metadata(path).ok().filter(|found| found.is_file() && found.len() > STEP_BYTES && page_bytes() == PAGE_BYTES)?;
         let file = File::options().write(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path).ok().filter(has_room)?;
         Some(Held { file, device: found.dev(), bytes: found.len(), since: Instant::now() })
     }

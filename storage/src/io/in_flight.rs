@@ -164,16 +164,13 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// The counts of one thread and when its journal was last full, in cache lines of their own.
+#[derive(Default)]
 #[repr(align(64))]
 pub(super) struct Lanes([Lane; Work::ALL.len()], AtomicU64);
 
 impl Lanes {
     pub(super) const fn new() -> Lanes {
-        Lanes(
-            [const { Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0), retried_until_ms: AtomicU64::new(0) } };
-                Work::ALL.len()],
-            AtomicU64::new(0),
-        )
+        Lanes([const { Lane::new() }; Work::ALL.len()], AtomicU64::new(0))
     }
 
     pub(super) fn note_full_journal(&self, now_ms: u64) {
@@ -192,7 +189,7 @@ impl Lanes {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Lane {
     open: AtomicUsize,
     /// When work has last ended, or begun while none was open.
@@ -201,6 +198,10 @@ pub(super) struct Lane {
 }
 
 impl Lane {
+    const fn new() -> Lane {
+        Lane { open: AtomicUsize::new(0), moved_at_ms: AtomicU64::new(0), retried_until_ms: AtomicU64::new(0) }
+    }
+
     pub(super) fn begin(&self, now_ms: u64) {
         if self.open.load(Ordering::Relaxed) == 0 && now_ms >= self.retried_until_ms.load(Ordering::Relaxed) {
             self.moved_at_ms.store(now_ms, Ordering::Relaxed);

@@ -13,24 +13,25 @@ use super::{IoOp, IoResult};
 /// Where the memory of a disk's journals is. Without a directory there is none.
 #[derive(Default)]
 pub(super) struct MemoryFiles {
-    dir: OnceCell<PathBuf>,
+    /// In a tmpfs.
+    pub(super) dir: OnceCell<PathBuf>,
 }
 
 impl MemoryFiles {
-    /// Sets the directory, in a tmpfs. Only the first call counts.
-    pub(super) fn set_dir(&self, dir: PathBuf) {
-        let _ = self.dir.set(dir);
-    }
-
-    /// Makes the memory of the journal in `owner`.
+    /// Makes the memory of the journal in `owner`; `None` without a directory, or without an owner.
     pub(super) async fn make(&self, owner: &Path, len: usize, later: usize) -> IoResult<Option<SharedMemory>> {
-        let made = self.with_file(IoOp::Allocate, owner, move |file, owner| {
-            let dir = file.parent().unwrap_or(file);
-            shared_memory::check_dir(dir)?;
-            shared_memory::remove_orphans(dir);
-            MappedMemory::create_with_later(file, owner, len, later)
-        });
-        Ok(made.await?.map(SharedMemory::from))
+        let Some(dir) = self.dir.get().cloned() else { return Ok(None) };
+        let owned = owner.to_path_buf();
+        let make = move || {
+            let file = match shared_memory::file_of(&dir, &owned) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+                other => other?,
+            };
+            shared_memory::check_dir(file.parent().unwrap_or(&dir)).map_err(|e| named(&file, e))?;
+            shared_memory::remove_orphans(&dir);
+            MappedMemory::create(&file, &owned, len, later).map(Some).map_err(|e| named(&file, e))
+        };
+        Ok(blocking(IoOp::Allocate, owner, make).await?.map(SharedMemory::from))
     }
 
     /// What an earlier process left there.
@@ -49,27 +50,12 @@ impl MemoryFiles {
         let found = move || {
             // What cannot be searched counts as lost, and recovery says so.
             let file = dirs.iter().flatten().find_map(|dir| shared_memory::find_left(dir, &owned).ok()?);
-            file.map(|file| call(&file).map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", file.display())))).transpose()
+            file.map(|file| call(&file).map_err(|e| named(&file, e))).transpose()
         };
         blocking(op, owner, found).await
     }
+}
 
-    /// Runs a blocking call with the file for `owner`; `None` without a directory, or without an owner.
-    async fn with_file<T: Send + 'static>(
-        &self,
-        op: IoOp,
-        owner: &Path,
-        call: impl FnOnce(&Path, &Path) -> io::Result<T> + Send + 'static,
-    ) -> IoResult<Option<T>> {
-        let Some(dir) = self.dir.get().cloned() else { return Ok(None) };
-        let owned = owner.to_path_buf();
-        let named = move || {
-            let file = match shared_memory::file_of(&dir, &owned) {
-                Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-                other => other?,
-            };
-            call(&file, &owned).map(Some).map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", file.display())))
-        };
-        blocking(op, owner, named).await
-    }
+fn named(file: &Path, error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", file.display()))
 }

@@ -23,7 +23,6 @@ pub mod direct;
 #[cfg(test)]
 mod direct_tests;
 pub mod disk_space;
-mod disk_stats;
 mod freeing;
 mod gathered;
 pub mod host_memory;
@@ -48,7 +47,6 @@ pub mod shared_memory;
 pub mod shortage;
 pub mod sim;
 pub(crate) mod slabs;
-mod sleep;
 pub(crate) mod streaming;
 mod write_threads;
 
@@ -59,7 +57,6 @@ pub use aligned::{Chunk, ChunkPool, Slice};
 pub use device::Device;
 pub use direct::DirectDisk;
 pub use disk_space::DiskSpace;
-pub use disk_stats::DiskStats;
 pub use gathered::Gathered;
 pub use in_flight::JournalIo;
 pub use links::Resolved;
@@ -75,7 +72,6 @@ pub use send_file::SendFile;
 pub use shared_memory::{Piece, SharedMemory};
 pub use sim::SimDisk;
 pub use slabs::thread_time;
-pub use sleep::Sleep;
 
 /// How to open a file for direct I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +100,9 @@ pub struct DirEntry {
 /// An aligned, zero-filled buffer for direct I/O.
 pub trait DiskBuffer: 'static {
     /// Length in bytes, a multiple of the disk's alignment.
-    fn len(&self) -> usize;
+    fn len(&self) -> usize {
+        self.bytes().len()
+    }
     /// True when the length is zero.
     fn is_empty(&self) -> bool {
         self.len() == 0
@@ -115,6 +113,22 @@ pub trait DiskBuffer: 'static {
     fn bytes_mut(&mut self) -> &mut [u8];
     /// Shortens the buffer to `len` bytes, a multiple of the disk's alignment. It cannot grow again.
     fn shorten(&mut self, len: usize);
+}
+
+/// The buffer of a disk that does no direct I/O.
+impl DiskBuffer for Vec<u8> {
+    fn bytes(&self) -> &[u8] {
+        self
+    }
+
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        self
+    }
+
+    fn shorten(&mut self, len: usize) {
+        assert!(len <= self.len());
+        self.truncate(len);
+    }
 }
 
 /// An open file. Clones share the descriptor; it is closed with the last clone.
@@ -197,13 +211,10 @@ pub trait Disk: Clone + 'static {
     fn buffer_for_overwrite(&self, len: usize) -> Self::Buffer;
     /// Monotonic time since an arbitrary start; virtual on a simulated disk.
     fn now(&self) -> Duration;
-    /// Makes `len` bytes of zeros for the owner of `dir`, in memory that outlives this process, though not the machine; they take the place
-    /// of what an earlier process left. `None` where there is no such memory.
-    fn shared_memory(&self, dir: &Path, len: usize) -> impl Future<Output = IoResult<Option<SharedMemory>>>;
-    /// The same with `later` more bytes at the end, which take no memory until [`SharedMemory::provision`] has run for them.
-    fn shared_memory_with_later(&self, dir: &Path, len: usize, later: usize) -> impl Future<Output = IoResult<Option<SharedMemory>>> {
-        self.shared_memory(dir, len + later)
-    }
+    /// Makes `len + later` bytes of zeros for the owner of `dir`, in memory that outlives this process, though not the machine; they take
+    /// the place of what an earlier process left. The last `later` bytes take no memory until [`SharedMemory::provision`] has run for them.
+    /// `None` where there is no such memory.
+    fn shared_memory(&self, dir: &Path, len: usize, later: usize) -> impl Future<Output = IoResult<Option<SharedMemory>>>;
     /// What an earlier process left there.
     fn left_in_memory(&self, dir: &Path) -> impl Future<Output = IoResult<Option<Bytes>>>;
     /// Removes it; fine if there is none.
@@ -211,16 +222,14 @@ pub trait Disk: Clone + 'static {
     /// Opens or creates a file for direct I/O.
     fn open(&self, path: &Path, mode: OpenMode) -> impl Future<Output = IoResult<Self::File>>;
     /// A read-only descriptor through the page cache, for `sendfile`; `Unsupported` on a simulated disk.
-    fn open_for_send(&self, path: &Path) -> impl Future<Output = IoResult<Arc<OwnedFd>>>;
+    fn open_for_send(&self, path: &Path) -> impl Future<Output = IoResult<Arc<OwnedFd>>> {
+        std::future::ready(unsupported(IoOp::Open, path))
+    }
     /// CRC-32 of each `block` bytes of a range of a file opened by `open_for_send`, and the number of bytes read. Reads through the page
     /// cache, on another thread; `Unsupported` on a simulated disk.
-    fn block_sums(
-        &self,
-        file: &Arc<OwnedFd>,
-        path: &Path,
-        range: Range<u64>,
-        block: u32,
-    ) -> impl Future<Output = IoResult<(Vec<u32>, u64)>>;
+    fn block_sums(&self, _: &Arc<OwnedFd>, path: &Path, _: Range<u64>, _block: u32) -> impl Future<Output = IoResult<(Vec<u32>, u64)>> {
+        std::future::ready(unsupported(IoOp::Read, path))
+    }
     /// Reads a whole small file; fails if it is longer than `len_max` bytes. `None` if it does not exist.
     fn read_file(&self, path: &Path, len_max: usize) -> impl Future<Output = IoResult<Option<Vec<u8>>>>;
     /// Creates or replaces a small file and makes its content durable. The directory entry is durable only after `sync_dir`.
@@ -284,4 +293,23 @@ pub trait Disk: Clone + 'static {
     fn space(&self) -> impl Future<Output = IoResult<DiskSpace>>;
     /// Waits. With a duration of zero, lets the reactor and all other tasks of the shard run. Simulated disks may use virtual time.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;
+}
+
+/// The entries of a directory, or none if it does not exist.
+pub(crate) async fn list_if_present<D: Disk>(disk: &D, path: &Path) -> IoResult<Vec<DirEntry>> {
+    match disk.list_dir(path).await {
+        Err(error) if error.is_not_found() => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
+/// A copy of some bytes for a direct write, with zeros up to the disk's alignment.
+pub(crate) fn padded<D: Disk>(disk: &D, bytes: &[u8]) -> Rc<D::Buffer> {
+    let mut buffer = disk.buffer(bytes.len().next_multiple_of(disk.alignment()));
+    buffer.bytes_mut()[..bytes.len()].copy_from_slice(bytes);
+    Rc::new(buffer)
+}
+
+fn unsupported<T>(op: IoOp, path: &Path) -> IoResult<T> {
+    Err(IoError::new(op, path, None, std::io::ErrorKind::Unsupported.into()))
 }

@@ -2,18 +2,15 @@
 //! of a stopped broker.
 
 use std::fs::File;
-use std::io::{self, Read};
-use std::ops::Range;
-use std::os::fd::OwnedFd;
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{DirEntry, Disk, DiskBuffer, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode, Piece, SharedMemory, regular};
+use super::{DirEntry, Disk, DiskFile, Gathered, IoError, IoOp, IoResult, OpenMode, Piece, SharedMemory, regular, unsupported};
 use crate::io::DiskSpace;
 use crate::limits::ALIGNMENT_MIN;
 
@@ -25,46 +22,23 @@ pub struct OfflineDisk;
 #[derive(Clone, Debug)]
 pub struct OfflineFile(Rc<(File, PathBuf)>);
 
-/// A buffer in ordinary memory; it is never written to the disk.
-#[derive(Debug)]
-pub struct OfflineBuffer(Vec<u8>);
-
-impl DiskBuffer for OfflineBuffer {
-    fn len(&self) -> usize {
-        self.0.len()
-    }
-    fn bytes(&self) -> &[u8] {
-        &self.0
-    }
-    fn bytes_mut(&mut self) -> &mut [u8] {
-        &mut self.0
-    }
-    fn shorten(&mut self, len: usize) {
-        self.0.truncate(len);
-    }
-}
-
-fn refuse<T>(op: IoOp, path: &Path) -> IoResult<T> {
-    Err(IoError::new(op, path, None, io::Error::from(io::ErrorKind::Unsupported)))
-}
-
 fn wrap<T>(op: IoOp, path: &Path, result: io::Result<T>) -> IoResult<T> {
     result.map_err(|e| IoError::new(op, path, None, e))
 }
 
 impl Disk for OfflineDisk {
     type File = OfflineFile;
-    type Buffer = OfflineBuffer;
+    type Buffer = Vec<u8>;
 
     fn alignment(&self) -> usize {
         ALIGNMENT_MIN
     }
 
-    fn buffer(&self, len: usize) -> OfflineBuffer {
-        OfflineBuffer(vec![0; len])
+    fn buffer(&self, len: usize) -> Vec<u8> {
+        vec![0; len]
     }
 
-    fn buffer_for_overwrite(&self, len: usize) -> OfflineBuffer {
+    fn buffer_for_overwrite(&self, len: usize) -> Vec<u8> {
         self.buffer(len)
     }
 
@@ -74,12 +48,12 @@ impl Disk for OfflineDisk {
 
     async fn open(&self, path: &Path, mode: OpenMode) -> IoResult<OfflineFile> {
         if mode != OpenMode::Read {
-            return refuse(IoOp::Open, path);
+            return unsupported(IoOp::Open, path);
         }
         Ok(OfflineFile(Rc::new((wrap(IoOp::Open, path, regular::open(File::options().read(true), path))?, path.to_path_buf()))))
     }
 
-    async fn shared_memory(&self, _dir: &Path, _len: usize) -> IoResult<Option<SharedMemory>> {
+    async fn shared_memory(&self, _dir: &Path, _len: usize, _later: usize) -> IoResult<Option<SharedMemory>> {
         Ok(None)
     }
 
@@ -89,14 +63,6 @@ impl Disk for OfflineDisk {
 
     async fn remove_shared_memory(&self, _dir: &Path) -> IoResult<()> {
         Ok(())
-    }
-
-    async fn open_for_send(&self, path: &Path) -> IoResult<Arc<OwnedFd>> {
-        refuse(IoOp::Open, path)
-    }
-
-    async fn block_sums(&self, _file: &Arc<OwnedFd>, path: &Path, _range: Range<u64>, _block: u32) -> IoResult<(Vec<u32>, u64)> {
-        refuse(IoOp::Read, path)
     }
 
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
@@ -114,27 +80,27 @@ impl Disk for OfflineDisk {
     }
 
     async fn write_file(&self, path: &Path, _bytes: &[u8]) -> IoResult<()> {
-        refuse(IoOp::Write, path)
+        unsupported(IoOp::Write, path)
     }
 
     async fn write_file_unsynced(&self, path: &Path, _bytes: &[u8]) -> IoResult<()> {
-        refuse(IoOp::Write, path)
+        unsupported(IoOp::Write, path)
     }
 
     async fn rename(&self, from: &Path, _to: &Path) -> IoResult<()> {
-        refuse(IoOp::Rename, from)
+        unsupported(IoOp::Rename, from)
     }
 
     async fn remove_file(&self, path: &Path) -> IoResult<()> {
-        refuse(IoOp::Remove, path)
+        unsupported(IoOp::Remove, path)
     }
 
     async fn create_dir(&self, path: &Path) -> IoResult<()> {
-        refuse(IoOp::CreateDir, path)
+        unsupported(IoOp::CreateDir, path)
     }
 
     async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
-        refuse(IoOp::Remove, path)
+        unsupported(IoOp::Remove, path)
     }
 
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
@@ -142,33 +108,33 @@ impl Disk for OfflineDisk {
     }
 
     async fn sync_dir(&self, path: &Path) -> IoResult<()> {
-        refuse(IoOp::Sync, path)
+        unsupported(IoOp::Sync, path)
     }
 
     async fn sync_all(&self) -> IoResult<()> {
-        refuse(IoOp::Sync, Path::new("/"))
+        unsupported(IoOp::Sync, Path::new("/"))
     }
 
     async fn space(&self) -> IoResult<DiskSpace> {
-        refuse(IoOp::List, Path::new("/"))
+        unsupported(IoOp::List, Path::new("/"))
     }
 
     async fn sleep(&self, _duration: Duration) {}
 }
 
 impl DiskFile for OfflineFile {
-    type Buffer = OfflineBuffer;
+    type Buffer = Vec<u8>;
 
-    async fn write_at(&self, _buffer: Rc<OfflineBuffer>, _position: u64) -> IoResult<()> {
-        refuse(IoOp::Write, &self.0.1)
+    async fn write_at(&self, _buffer: Rc<Vec<u8>>, _position: u64) -> IoResult<()> {
+        unsupported(IoOp::Write, &self.0.1)
     }
 
     async fn write_gathered(&self, _bytes: Rc<Gathered<Self::Buffer>>, _position: u64) -> IoResult<()> {
-        refuse(IoOp::Write, &self.0.1)
+        unsupported(IoOp::Write, &self.0.1)
     }
 
     async fn write_piece_now(&self, _piece: Rc<Piece>, _position: u64, _sync: bool) -> IoResult<Duration> {
-        refuse(IoOp::Write, &self.0.1)
+        unsupported(IoOp::Write, &self.0.1)
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
@@ -181,7 +147,7 @@ impl DiskFile for OfflineFile {
     }
 
     async fn sync(&self) -> IoResult<()> {
-        refuse(IoOp::Sync, &self.0.1)
+        unsupported(IoOp::Sync, &self.0.1)
     }
 
     async fn size(&self) -> IoResult<u64> {
@@ -189,11 +155,11 @@ impl DiskFile for OfflineFile {
     }
 
     async fn allocate(&self, _position: u64, _len: u64) -> IoResult<()> {
-        refuse(IoOp::Allocate, &self.0.1)
+        unsupported(IoOp::Allocate, &self.0.1)
     }
 
     async fn truncate(&self, _size: u64) -> IoResult<()> {
-        refuse(IoOp::Truncate, &self.0.1)
+        unsupported(IoOp::Truncate, &self.0.1)
     }
 
     fn path(&self) -> &Path {

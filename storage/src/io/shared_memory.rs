@@ -95,12 +95,8 @@ impl Drop for Addresses {
 
 impl MappedMemory {
     /// Makes `len` bytes of zeros in `file`, in place of what was there. `owner` is the directory that it belongs to.
-    pub fn create(file: &Path, owner: &Path, len: usize) -> io::Result<MappedMemory> {
-        MappedMemory::create_with_later(file, owner, len, 0)
-    }
-
-    /// The same with `later` more bytes, which have no pages yet.
-    pub(super) fn create_with_later(file: &Path, owner: &Path, len: usize, later: usize) -> io::Result<MappedMemory> {
+    /// Another `later` bytes follow them, which have no pages yet.
+    pub fn create(file: &Path, owner: &Path, len: usize, later: usize) -> io::Result<MappedMemory> {
         assert!(len > WORDS_BYTES && len.is_multiple_of(ALIGNMENT_MIN), "shared memory of {len} bytes");
         let opened = open(OpenOptions::new().read(true).write(true).create(true), file)?;
         let mut opened = lock(opened, file)?;
@@ -348,10 +344,7 @@ pub(crate) fn read_left(file: &Path) -> io::Result<Option<Bytes>> {
 
 /// Removes the file; fine if it does not exist.
 pub fn remove(file: &Path) -> io::Result<()> {
-    match std::fs::remove_file(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
+    super::blocking::fine_if_absent(std::fs::remove_file(file))
 }
 
 /// Removes this user's memory of directories that do not exist any more and that no process uses. Other containers see other directories:
@@ -429,7 +422,7 @@ mod tests {
     const LEN: usize = 64 * 1024;
 
     fn create(file: &Path, owner: &Path, len: usize) -> io::Result<SharedMemory> {
-        MappedMemory::create(file, owner, len).map(SharedMemory::from)
+        MappedMemory::create(file, owner, len, 0).map(SharedMemory::from)
     }
 
     #[test]

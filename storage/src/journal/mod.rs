@@ -371,7 +371,7 @@ impl<D: Disk> Journal<D> {
     pub(crate) fn no_room(&self) -> Option<StorageError> {
         let state = self.0.state.borrow();
         let no_room = state.files.no_room && state.files.may_lack(state.frames.space.head_slot());
-        let error = || IoError::new(IoOp::Allocate, &self.0.dir, None, std::io::Error::from_raw_os_error(libc::ENOSPC));
+        let error = || IoError::os(IoOp::Allocate, &self.0.dir, libc::ENOSPC);
         no_room.then(|| error().into())
     }
 

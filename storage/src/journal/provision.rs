@@ -45,7 +45,7 @@ impl<D: Disk> Inner<D> {
 
     async fn provide_frames(&self) -> IoResult<Option<SharedMemory>> {
         let bytes = self.config.shared_memory_bytes;
-        let Some(memory) = self.disk.shared_memory_with_later(&self.dir, bytes, self.config.arena_bytes).await? else { return Ok(None) };
+        let Some(memory) = self.disk.shared_memory(&self.dir, bytes, self.config.arena_bytes).await? else { return Ok(None) };
         let frames = SharedFrames::new(memory.clone(), self.identity).below(bytes);
         mark_in_use(&self.disk, &self.dir, true).await?;
         self.disk.sync_dir(&self.dir).await?;

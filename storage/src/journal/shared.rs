@@ -251,7 +251,7 @@ mod tests {
     fn frames() -> (SharedFrames, std::path::PathBuf, tempfile::TempDir) {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("memory");
-        let memory = MappedMemory::create(&file, dir.path(), 2 * MIB + first_place()).unwrap();
+        let memory = MappedMemory::create(&file, dir.path(), 2 * MIB + first_place(), 0).unwrap();
         (SharedFrames::new(memory.into(), IDENTITY), file, dir)
     }
 

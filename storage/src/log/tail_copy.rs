@@ -1,7 +1,6 @@
 //! `Log::keep_tail`: copies the end of a log to one file of `lost/tails/` before it is cut. The file gets its name when it is complete.
 
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
 use coreline_wire::ids::Offset;
 
@@ -9,7 +8,7 @@ use super::Log;
 use super::shard_logs::ShardLogs;
 use crate::data_dir::tails::{FIRST_WORDS, Tail};
 use crate::error::{IoError, StorageError};
-use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
+use crate::io::{Disk, DiskFile, OpenMode, padded};
 
 /// Bytes that are read at once. Many logs of a shard may be copied at the same time.
 const COPY_BYTES: u32 = 256 << 10;
@@ -111,9 +110,7 @@ impl<'a, D: Disk> Writer<'a, D> {
 
     async fn write(&mut self, bytes: usize) -> Result<(), StorageError> {
         if bytes > 0 {
-            let mut buffer = self.disk.buffer(bytes.next_multiple_of(self.disk.alignment()));
-            buffer.bytes_mut()[..bytes].copy_from_slice(&self.waiting[..bytes]);
-            self.file.write_at(Rc::new(buffer), self.written).await?;
+            self.file.write_at(padded(self.disk, &self.waiting[..bytes]), self.written).await?;
             self.waiting.drain(..bytes);
             self.written += bytes as u64;
         }

@@ -11,7 +11,7 @@ use crate::checkpoint::table::{CheckpointEntry, SavedProducers};
 use crate::cleaner::compaction::swap;
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::io::Disk;
+use crate::io::{Disk, list_if_present};
 use crate::log::Log;
 use crate::log::producer_state::ProducerTable;
 use crate::log::shard_logs::ShardLogs;
@@ -32,17 +32,14 @@ pub(crate) async fn open_log<D: Disk>(
 ) -> Result<Log<D>, StorageError> {
     let dir = store.dir.partition(tp);
     let known = entry.is_some();
-    let files = match listed {
+    let mut files = match listed {
         Some(files) => files,
         None => {
             // An empty folder would be in the way of the operator who puts the right one back.
             if entry.as_ref().is_none_or(|entry| entry.point.position == 0 && entry.log_start >= entry.point.segment_base) {
                 store.disk.create_dir(&dir).await?;
             }
-            let mut files = match store.disk.list_dir(&dir).await {
-                Err(error) if error.is_not_found() => Vec::new(),
-                files => files?,
-            };
+            let mut files = list_if_present(&store.disk, &dir).await?;
             if swap::settle(&store.disk, &dir, &files).await? {
                 files = store.disk.list_dir(&dir).await?;
             }
@@ -54,7 +51,6 @@ pub(crate) async fn open_log<D: Disk>(
     let mut entry = entry.unwrap_or_else(|| CheckpointEntry::empty(Offset::ZERO));
     // The start may lie above the recovery point, in batches that recovery could not take from the journal.
     entry.log_start = entry.log_start.min(entry.point.offset);
-    let mut files = files;
     files.sort_unstable();
     // A crash may have brought back what was removed below the log start.
     let mut below_start = Vec::new();

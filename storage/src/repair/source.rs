@@ -7,7 +7,7 @@ use futures_lite::future::block_on;
 
 use super::journaled::Piece;
 use crate::error::StorageResult;
-use crate::io::{DirEntry, Disk, DiskFile, OfflineDisk, OpenMode};
+use crate::io::{DirEntry, Disk, DiskFile, OfflineDisk, OpenMode, list_if_present};
 use crate::limits::ALIGNMENT_MIN;
 
 /// Bytes per read.
@@ -68,8 +68,5 @@ impl<'a> Source<'a> {
 
 /// The entries of a directory that may be missing.
 pub(super) fn list(dir: &Path) -> StorageResult<Vec<DirEntry>> {
-    match block_on(OfflineDisk.list_dir(dir)) {
-        Err(error) if error.is_not_found() => Ok(Vec::new()),
-        entries => Ok(entries?),
-    }
+    Ok(block_on(list_if_present(&OfflineDisk, dir))?)
 }

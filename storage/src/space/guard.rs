@@ -247,7 +247,7 @@ impl SpaceGuard {
         };
         match disk.space().await {
             Ok(space) if space.free.saturating_sub(self.claims.claimed()) < bytes.saturating_add(reserve(space)) => {
-                Err(IoError::new(IoOp::Write, dir, None, std::io::Error::from_raw_os_error(libc::ENOSPC)).into())
+                Err(IoError::os(IoOp::Write, dir, libc::ENOSPC).into())
             }
             // Where it is not known, the write finds out.
             _ => Ok(()),

@@ -18,7 +18,7 @@ use super::filter::PlacedBatch;
 use super::plan::SegmentFacts;
 use crate::cleaner::Cleaner;
 use crate::error::StorageError;
-use crate::io::{DirEntry, Disk, DiskBuffer, DiskFile, IoOp, OpenMode};
+use crate::io::{DirEntry, Disk, DiskBuffer, DiskFile, IoOp, OpenMode, padded};
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, index_loader, sums};
 use crate::segment::name::{self, FileKind};
@@ -133,11 +133,10 @@ impl<D: Disk> NewSegment<D> {
     }
 
     async fn write(&mut self, store: &ShardLogs<D>, bytes: usize) -> Result<(), StorageError> {
-        let mut buffer = store.disk.buffer(bytes.next_multiple_of(store.disk.alignment()));
-        buffer.bytes_mut()[..bytes].copy_from_slice(&self.pending[..bytes]);
+        let buffer = padded(&store.disk, &self.pending[..bytes]);
         let written = buffer.len() as u64;
         if let Some(file) = &self.file {
-            judged(store, file.write_at(Rc::new(buffer), self.written).await)?;
+            judged(store, file.write_at(buffer, self.written).await)?;
         }
         self.written += written;
         self.pending.drain(..bytes);

@@ -2,14 +2,13 @@
 //! After it, and again at a start that finds the cut unfinished, `trim` removes the batches. Nothing here flushes.
 
 use std::path::Path;
-use std::rc::Rc;
 
 use coreline_wire::ids::Position;
 
 use crate::checkpoint::table::{CheckpointEntry, RecoveryPoint, SavedProducers};
 use crate::cleaner::compaction::swap::judged;
 use crate::error::StorageError;
-use crate::io::{Disk, DiskBuffer, DiskFile, IoResult, OpenMode};
+use crate::io::{Disk, DiskFile, IoResult, OpenMode, padded};
 use crate::log::index_loader::{self, IndexToSave};
 use crate::log::producer_state::ProducerTable;
 use crate::log::read::scan;
@@ -80,9 +79,7 @@ pub(super) async fn copy<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point
         for from in (0..point.position).step_by(COPY_BYTES as usize) {
             let to = point.position.min(from + COPY_BYTES);
             let bytes = scan::read_range(store, log, point.segment_base, from, to).await?.ok_or(StorageError::Closed)?;
-            let mut buffer = store.disk.buffer(bytes.len().next_multiple_of(store.disk.alignment()));
-            buffer.bytes_mut()[..bytes.len()].copy_from_slice(&bytes);
-            judged(store, file.write_at(Rc::new(buffer), u64::from(from)).await)?;
+            judged(store, file.write_at(padded(&store.disk, &bytes), u64::from(from)).await)?;
         }
         Ok(())
     };

@@ -64,7 +64,7 @@ impl<D: Disk> Cleaner<D> {
             match Box::pin(self.cut_all(&mut file, &mut requests)).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
                     for request in requests {
-                        let error = IoError::new(IoOp::Write, &request.log.dir, None, std::io::Error::from_raw_os_error(libc::ENOSPC));
+                        let error = IoError::os(IoOp::Write, &request.log.dir, libc::ENOSPC);
                         request.answer(Err(error.into()));
                     }
                 }

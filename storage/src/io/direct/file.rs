@@ -31,15 +31,8 @@ impl FileInner {
         Err(self.error(op, Some(position), io::Error::new(io::ErrorKind::InvalidInput, why)))
     }
 
-    async fn write_whole(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<u64> {
-        self.check_aligned(IoOp::Write, position, buffer.as_bytes().len())?;
-        let written = self.file.write_at(buffer.clone(), position).await;
-        let written = written.map_err(|e| self.error(IoOp::Write, Some(position), e))?;
-        self.write_rest(buffer.as_bytes(), position, written).await
-    }
-
     /// What is left of a write that ended after `done` bytes.
-    async fn write_rest(&self, all: &[u8], position: u64, done: usize) -> IoResult<u64> {
+    async fn write_rest(&self, all: &[u8], position: u64, done: usize) -> IoResult<()> {
         // Short writes are rare (a nearly full device, a signal), so the rest may be copied.
         let write = async |from: usize| {
             let mut rest = coreline_reactor::allocate_dma_buffer(all.len() - from);
@@ -47,8 +40,7 @@ impl FileInner {
             self.file.write_at(Rc::new(rest), position + from as u64).await
         };
         let finished = partial::write_on(done..all.len(), self.disk.probe.alignment, write).await;
-        finished.map_err(|failed| self.error(IoOp::Write, Some(position + failed.at as u64), failed.error))?;
-        Ok(all.len() as u64)
+        finished.map_err(|failed| self.error(IoOp::Write, Some(position + failed.at as u64), failed.error))
     }
 
     /// One read on the ring, which may stop anywhere.
@@ -114,29 +106,18 @@ impl AsFd for DirectDiskFile {
 }
 
 impl DirectDiskFile {
-    fn count_write(&self, written: IoResult<u64>) -> IoResult<()> {
-        let counted = self.0.disk.count(written, |stats, bytes| {
-            stats.writes += 1;
-            stats.bytes_written += bytes;
-        });
-        counted.map(drop)
-    }
-
-    fn count_reservation(&self, result: io::Result<()>, position: u64) -> IoResult<()> {
-        let result = match result {
+    fn reserved(&self, result: io::Result<()>, position: u64) -> IoResult<()> {
+        match result {
             // Some file systems, for example NFS, cannot reserve space; then there is no reservation.
             Err(e) if probe::is_lacking(&e) => Ok(()),
-            other => other,
-        };
-        let result = result.map_err(|e| self.0.error(IoOp::Allocate, Some(position), e));
-        self.0.disk.count(result, |_, _| ())
+            other => other.map_err(|e| self.0.error(IoOp::Allocate, Some(position), e)),
+        }
     }
 
     /// Does what a thread has left of a write and its flush; how long the flush took.
     async fn finish_write(&self, written: io::Result<Written>, all: &[u8], position: u64, sync: bool) -> IoResult<Duration> {
-        let written = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e));
-        let Written { bytes, flush } = self.0.disk.count(written, |stats, written| stats.syncs += u64::from(written.flush.is_some()))?;
-        self.count_write(self.0.write_rest(all, position, bytes).await)?;
+        let Written { bytes, flush } = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e))?;
+        self.0.write_rest(all, position, bytes).await?;
         match flush {
             None if sync => self.timed_sync().await,
             flush => Ok(flush.unwrap_or_default()),
@@ -155,17 +136,18 @@ impl DiskFile for DirectDiskFile {
 
     async fn write_at(&self, buffer: Rc<DmaBuffer>, position: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
-        self.count_write(self.0.write_whole(buffer, position).await)
+        self.0.check_aligned(IoOp::Write, position, buffer.len())?;
+        let written = self.0.file.write_at(buffer.clone(), position).await;
+        let done = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e))?;
+        self.0.write_rest(buffer.as_bytes(), position, done).await
     }
 
     async fn write_gathered(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
         self.0.check_aligned(IoOp::Write, position, bytes.buffer.len())?;
         let written = self.0.file.write_parts_at(bytes.clone(), position).await;
-        self.count_write(match written.map_err(|e| self.0.error(IoOp::Write, Some(position), e)) {
-            Ok(done) if done < bytes.buffer.len() => self.0.write_rest(&bytes.to_vec(), position, done).await,
-            whole => whole.map(|len| len as u64),
-        })
+        let done = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e))?;
+        if done < bytes.buffer.len() { self.0.write_rest(&bytes.to_vec(), position, done).await } else { Ok(()) }
     }
 
     async fn write_gathered_durably(&self, bytes: Rc<Gathered<DmaBuffer>>, position: u64) -> IoResult<()> {
@@ -186,13 +168,12 @@ impl DiskFile for DirectDiskFile {
             }
             return self.sync().await;
         }
-        match written.map_err(|e| self.0.error(IoOp::Write, Some(position), e)) {
-            Ok(done) if done < bytes.buffer.len() => {
-                self.count_write(self.0.write_rest(&bytes.to_vec(), position, done).await)?;
-                self.sync().await
-            }
-            whole => self.count_write(whole.map(|len| len as u64)),
+        let done = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e))?;
+        if done < bytes.buffer.len() {
+            self.0.write_rest(&bytes.to_vec(), position, done).await?;
+            self.sync().await?;
         }
+        Ok(())
     }
 
     async fn write_now(&self, buffer: Rc<DmaBuffer>, position: u64, sync: bool) -> IoResult<Duration> {
@@ -219,22 +200,16 @@ impl DiskFile for DirectDiskFile {
         let _watched = self.0.disk.calls.begin(Work::Write);
         self.0.check_aligned(IoOp::Write, position, piece.len())?;
         let written = self.0.file.write_bytes_at(Rc::clone(&piece), Piece::bytes, position).await;
-        self.count_write(match written {
-            Ok(done) => self.0.write_rest(piece.bytes(), position, done).await,
-            Err(error) => Err(self.0.error(IoOp::Write, Some(position), error)),
-        })
+        let done = written.map_err(|e| self.0.error(IoOp::Write, Some(position), e))?;
+        self.0.write_rest(piece.bytes(), position, done).await
     }
 
     async fn read_at(&self, position: u64, len: usize) -> IoResult<Vec<u8>> {
-        let read = self.0.disk.calls.begin(Work::Read).during(self.0.read_some(position, len)).await;
-        self.0.disk.count(read, |stats, bytes| {
-            stats.reads += 1;
-            stats.bytes_read += bytes.len() as u64;
-        })
+        self.0.disk.calls.begin(Work::Read).during(self.0.read_some(position, len)).await
     }
 
     async fn read_summed(&self, range: Range<u64>, block: u32, memory: Chunk) -> IoResult<(Chunk, Vec<u32>)> {
-        let (disk, Range { start, end }) = (&self.0.disk, range.clone());
+        let (disk, start) = (&self.0.disk, range.start);
         let failed = |e| self.0.error(IoOp::Read, Some(start), e);
         // The thread needs a descriptor of its own, because it goes on if nobody waits for it any more.
         let (file, alignment) = (self.as_fd().try_clone_to_owned().map_err(failed)?, disk.probe.alignment);
@@ -243,32 +218,26 @@ impl DiskFile for DirectDiskFile {
         }
         let _watched = disk.calls.begin_if_apart(Work::Read);
         let read = disk.check_threads.run(move |throttle| block_sums::read_direct(&file, range, (block, alignment), memory, throttle));
-        disk.count(read.await.map_err(failed), |stats, _| {
-            stats.reads += 1;
-            stats.bytes_read += end - start;
-        })
+        read.await.map_err(failed)
     }
 
     async fn sync(&self) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
-        let result = self.0.file.sync_data().await;
-        let result = result.map_err(|e| self.0.error(IoOp::Sync, None, e));
-        self.0.disk.count(result, |stats, _| stats.syncs += 1)
+        self.0.file.sync_data().await.map_err(|e| self.0.error(IoOp::Sync, None, e))
     }
 
     async fn size(&self) -> IoResult<u64> {
-        let result = self.0.file.size();
-        result.map_err(|e| self.0.error(IoOp::List, None, e))
+        self.0.file.size().map_err(|e| self.0.error(IoOp::List, None, e))
     }
 
     async fn allocate(&self, position: u64, len: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
-        self.count_reservation(self.0.file.reserve(position + len).await, position)
+        self.reserved(self.0.file.reserve(position + len).await, position)
     }
 
     async fn extend(&self, position: u64, len: u64) -> IoResult<()> {
         let _watched = self.0.disk.calls.begin(Work::Write);
-        self.count_reservation(self.0.file.extend(position, len).await, position)
+        self.reserved(self.0.file.extend(position, len).await, position)
     }
 
     async fn truncate(&self, size: u64) -> IoResult<()> {
@@ -277,12 +246,9 @@ impl DiskFile for DirectDiskFile {
             && let Ok(copy) = self.as_fd().try_clone_to_owned()
         {
             // The executor's pool serves the other disks too.
-            let result = self.0.disk.calls.blocking(IoOp::Truncate, self.path(), move || File::from(copy).set_len(size)).await;
-            return self.0.disk.count(result, |_, _| ());
+            return self.0.disk.calls.blocking(IoOp::Truncate, self.path(), move || File::from(copy).set_len(size)).await;
         }
-        let result = self.0.file.truncate(size).await;
-        let result = result.map_err(|e| self.0.error(IoOp::Truncate, Some(size), e));
-        self.0.disk.count(result, |_, _| ())
+        self.0.file.truncate(size).await.map_err(|e| self.0.error(IoOp::Truncate, Some(size), e))
     }
 
     fn path(&self) -> &Path {

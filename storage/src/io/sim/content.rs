@@ -95,7 +95,7 @@ impl Content {
 }
 
 /// SplitMix64: the same seed gives the same sequence on every machine.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Rng(u64);
 
 impl Rng {

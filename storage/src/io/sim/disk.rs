@@ -1,17 +1,14 @@
 //! The traits `Disk` and `DiskFile` for the simulated disk. Each call becomes events of the model, with the checks of a real file system.
 
 use std::io;
-use std::ops::Range;
-use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::model::{Node, Op};
-use super::{SIM_ALIGNMENT, SLEEP_POLLS, SimBuffer, SimDisk, SimFile, yield_now};
+use super::{SIM_ALIGNMENT, SLEEP_POLLS, SimDisk, SimFile, yield_now};
 use crate::io::DiskSpace;
 use crate::io::in_flight::Work;
 use crate::io::shared_memory::{Piece, SharedMemory};
@@ -19,21 +16,21 @@ use crate::io::{DirEntry, Disk, DiskFile, Gathered, IoError, IoOp, IoResult, Ope
 
 impl Disk for SimDisk {
     type File = SimFile;
-    type Buffer = SimBuffer;
+    type Buffer = Vec<u8>;
 
     fn alignment(&self) -> usize {
         SIM_ALIGNMENT
     }
 
-    fn buffer(&self, len: usize) -> SimBuffer {
+    fn buffer(&self, len: usize) -> Vec<u8> {
         assert!(len > 0 && len.is_multiple_of(SIM_ALIGNMENT), "buffer of {len} bytes is not aligned");
-        SimBuffer(vec![0; len])
+        vec![0; len]
     }
 
-    fn buffer_for_overwrite(&self, len: usize) -> SimBuffer {
+    fn buffer_for_overwrite(&self, len: usize) -> Vec<u8> {
         // Filled with garbage, to detect callers that rely on zeros.
         let mut buffer = self.buffer(len);
-        buffer.0.fill(0xa5);
+        buffer.fill(0xa5);
         buffer
     }
 
@@ -46,19 +43,12 @@ impl Disk for SimDisk {
         let inode = match (self.node(path), mode) {
             (None, OpenMode::CreateNew) => {
                 self.check_parent(path, IoOp::Open)?;
-                let inode = self.new_inode();
-                let create = Op::Create { path: path.to_path_buf(), inode };
-                self.perform(create, IoOp::Open, path, None).await?;
-                inode
+                self.create(path).await?
             }
-            (Some(_), OpenMode::CreateNew) => {
-                return Err(IoError::new(IoOp::Open, path, None, io::Error::from_raw_os_error(libc::EEXIST)));
-            }
+            (Some(_), OpenMode::CreateNew) => return Err(IoError::os(IoOp::Open, path, libc::EEXIST)),
             (Some(Node::File(inode)), _) => inode,
-            (Some(Node::Dir), _) => {
-                return Err(IoError::new(IoOp::Open, path, None, io::Error::from_raw_os_error(libc::EISDIR)));
-            }
-            (None, _) => return Err(not_found(IoOp::Open, path)),
+            (Some(Node::Dir), _) => return Err(IoError::os(IoOp::Open, path, libc::EISDIR)),
+            (None, _) => return Err(IoError::os(IoOp::Open, path, libc::ENOENT)),
         };
         Ok(SimFile {
             disk: self.clone(),
@@ -69,8 +59,8 @@ impl Disk for SimDisk {
         })
     }
 
-    async fn shared_memory(&self, dir: &Path, len: usize) -> IoResult<Option<SharedMemory>> {
-        Ok(Some(self.new_memory(dir, len)))
+    async fn shared_memory(&self, dir: &Path, len: usize, later: usize) -> IoResult<Option<SharedMemory>> {
+        Ok(Some(self.new_memory(dir, len + later)))
     }
 
     async fn left_in_memory(&self, dir: &Path) -> IoResult<Option<Bytes>> {
@@ -82,19 +72,11 @@ impl Disk for SimDisk {
         Ok(())
     }
 
-    async fn open_for_send(&self, path: &Path) -> IoResult<Arc<OwnedFd>> {
-        Err(IoError::new(IoOp::Open, path, None, io::Error::from(io::ErrorKind::Unsupported)))
-    }
-
-    async fn block_sums(&self, _file: &Arc<OwnedFd>, path: &Path, _range: Range<u64>, _block: u32) -> IoResult<(Vec<u32>, u64)> {
-        Err(IoError::new(IoOp::Read, path, None, io::Error::from(io::ErrorKind::Unsupported)))
-    }
-
     async fn read_file(&self, path: &Path, len_max: usize) -> IoResult<Option<Vec<u8>>> {
         self.with_descriptor(IoOp::Read, path, async || self.read_only(IoOp::Read, path, None).await).await?;
         let bytes = match self.node(path) {
             None => return Ok(None),
-            Some(Node::Dir) => return Err(IoError::new(IoOp::Read, path, None, io::Error::from_raw_os_error(libc::EISDIR))),
+            Some(Node::Dir) => return Err(IoError::os(IoOp::Read, path, libc::EISDIR)),
             Some(Node::File(inode)) => self.0.borrow().model.content(inode).map(|c| c.read(0, usize::MAX)).unwrap_or_default(),
         };
         if bytes.len() > len_max {
@@ -119,11 +101,9 @@ impl Disk for SimDisk {
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         self.check_parent(to, IoOp::Rename)?;
         match self.node(from) {
-            Some(Node::Dir) if self.node(to).is_some() => {
-                return Err(IoError::new(IoOp::Rename, from, None, io::Error::from_raw_os_error(libc::ENOTEMPTY)));
-            }
+            Some(Node::Dir) if self.node(to).is_some() => return Err(IoError::os(IoOp::Rename, from, libc::ENOTEMPTY)),
             Some(_) => {}
-            None => return Err(not_found(IoOp::Rename, from)),
+            None => return Err(IoError::os(IoOp::Rename, from, libc::ENOENT)),
         }
         let op = Op::Rename { from: from.to_path_buf(), to: to.to_path_buf() };
         self.perform(op, IoOp::Rename, from, None).await
@@ -140,7 +120,7 @@ impl Disk for SimDisk {
         self.check_parent(path, IoOp::CreateDir)?;
         match self.node(path) {
             Some(Node::Dir) => self.read_only(IoOp::CreateDir, path, None).await,
-            Some(Node::File(_)) => Err(IoError::new(IoOp::CreateDir, path, None, io::Error::from_raw_os_error(libc::EEXIST))),
+            Some(Node::File(_)) => Err(IoError::os(IoOp::CreateDir, path, libc::EEXIST)),
             None => self.perform(Op::CreateDir { path: path.to_path_buf() }, IoOp::CreateDir, path, None).await,
         }
     }
@@ -156,7 +136,7 @@ impl Disk for SimDisk {
     async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
         self.with_descriptor(IoOp::List, path, async || self.read_only(IoOp::List, path, None).await).await?;
         if self.node(path) != Some(Node::Dir) {
-            return Err(not_found(IoOp::List, path));
+            return Err(IoError::os(IoOp::List, path, libc::ENOENT));
         }
         let state = self.0.borrow();
         let children = state.model.names().iter().filter(|(name, _)| name.parent() == Some(path));
@@ -164,7 +144,7 @@ impl Disk for SimDisk {
             name: name.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default(),
             is_dir: *node == Node::Dir,
             size_bytes: match node {
-                Node::File(inode) => state.model.content(*inode).map_or(0, |c| c.size()),
+                Node::File(inode) => state.model.size(*inode),
                 Node::Dir => 0,
             },
         });
@@ -174,7 +154,7 @@ impl Disk for SimDisk {
     async fn sync_dir(&self, path: &Path) -> IoResult<()> {
         self.with_descriptor(IoOp::Sync, path, async || Ok(())).await?;
         if self.node(path) != Some(Node::Dir) {
-            return Err(not_found(IoOp::Sync, path));
+            return Err(IoError::os(IoOp::Sync, path, libc::ENOENT));
         }
         self.perform(Op::SyncDir { path: path.to_path_buf() }, IoOp::Sync, path, None).await
     }
@@ -185,7 +165,7 @@ impl Disk for SimDisk {
 
     async fn place_of(&self, file: &Path) -> IoResult<String> {
         self.read_only(IoOp::List, file, None).await?;
-        let Some(Node::File(inode)) = self.node(file) else { return Err(not_found(IoOp::List, file)) };
+        let Some(Node::File(inode)) = self.node(file) else { return Err(IoError::os(IoOp::List, file, libc::ENOENT)) };
         Ok(format!("inode {inode}, volume {}\n", self.0.borrow().model.volume))
     }
 
@@ -199,7 +179,11 @@ impl Disk for SimDisk {
 
     async fn space(&self) -> IoResult<DiskSpace> {
         self.read_only(IoOp::List, Path::new("/"), None).await?;
-        Ok(self.room())
+        let state = self.0.borrow();
+        Ok(match state.capacity_bytes {
+            None => DiskSpace { free: 1 << 50, total: 1 << 50 },
+            Some(total) => DiskSpace { free: total.saturating_sub(self.used_bytes()), total },
+        })
     }
 
     async fn sleep(&self, duration: Duration) {
@@ -254,33 +238,33 @@ impl SimFile {
 }
 
 impl DiskFile for SimFile {
-    type Buffer = SimBuffer;
+    type Buffer = Vec<u8>;
 
-    async fn write_at(&self, buffer: Rc<SimBuffer>, position: u64) -> IoResult<()> {
+    async fn write_at(&self, buffer: Rc<Vec<u8>>, position: u64) -> IoResult<()> {
         self.check_writable(IoOp::Write, position)?;
-        if !position.is_multiple_of(SIM_ALIGNMENT as u64) || !buffer.0.len().is_multiple_of(SIM_ALIGNMENT) {
-            let why = format!("{} bytes at {position} are not aligned to {SIM_ALIGNMENT}", buffer.0.len());
+        if !position.is_multiple_of(SIM_ALIGNMENT as u64) || !buffer.len().is_multiple_of(SIM_ALIGNMENT) {
+            let why = format!("{} bytes at {position} are not aligned to {SIM_ALIGNMENT}", buffer.len());
             return Err(IoError::new(IoOp::Write, &self.path, Some(position), io::Error::new(io::ErrorKind::InvalidInput, why)));
         }
-        let end = position + buffer.0.len() as u64;
-        self.disk.check_space(Some(self.inode), end, IoOp::Write, &self.path)?;
-        let write = Op::Write { inode: self.inode, position, data: super::content::shared(&buffer.0), dsync: self.dsync };
+        let end = position + buffer.len() as u64;
+        self.disk.check_space(self.inode, end, IoOp::Write, &self.path)?;
+        let write = Op::Write { inode: self.inode, position, data: super::content::shared(&buffer), dsync: self.dsync };
         let _watched = self.disk.begin(Work::Write);
         self.disk.perform(write, IoOp::Write, &self.path, Some(position)).await
     }
 
-    async fn write_gathered(&self, bytes: Rc<Gathered<SimBuffer>>, position: u64) -> IoResult<()> {
+    async fn write_gathered(&self, bytes: Rc<Gathered<Vec<u8>>>, position: u64) -> IoResult<()> {
         let is_aligned = |part: &[u8]| part.as_ptr().addr().is_multiple_of(SIM_ALIGNMENT) && part.len().is_multiple_of(SIM_ALIGNMENT);
         assert!(bytes.lent.iter().all(|(place, slice)| place.is_multiple_of(SIM_ALIGNMENT) && is_aligned(slice.as_ref())));
-        self.write_at(Rc::new(SimBuffer(bytes.to_vec())), position).await
+        self.write_at(Rc::new(bytes.to_vec()), position).await
     }
 
-    async fn write_gathered_durably(&self, bytes: Rc<Gathered<SimBuffer>>, position: u64) -> IoResult<()> {
+    async fn write_gathered_durably(&self, bytes: Rc<Gathered<Vec<u8>>>, position: u64) -> IoResult<()> {
         SimFile { dsync: true, ..self.clone() }.write_gathered(bytes, position).await
     }
 
     async fn write_piece_now(&self, piece: Rc<Piece>, position: u64, sync: bool) -> IoResult<Duration> {
-        self.write_at(Rc::new(SimBuffer(piece.bytes().to_vec())), position).await?;
+        self.write_at(Rc::new(piece.bytes().to_vec()), position).await?;
         if sync {
             self.sync().await?;
         }
@@ -301,14 +285,14 @@ impl DiskFile for SimFile {
 
     async fn size(&self) -> IoResult<u64> {
         self.disk.read_only(IoOp::List, &self.path, None).await?;
-        Ok(self.disk.0.borrow().model.content(self.inode).map_or(0, |c| c.size()))
+        Ok(self.disk.0.borrow().model.size(self.inode))
     }
 
     async fn allocate(&self, position: u64, len: u64) -> IoResult<()> {
         self.check_writable(IoOp::Allocate, position)?;
         let _watched = self.disk.begin(Work::Write);
         self.disk.read_only(IoOp::Allocate, &self.path, Some(position)).await?;
-        self.disk.check_space(Some(self.inode), position + len, IoOp::Allocate, &self.path)
+        self.disk.check_space(self.inode, position + len, IoOp::Allocate, &self.path)
     }
 
     async fn extend(&self, position: u64, len: u64) -> IoResult<()> {
@@ -329,8 +313,4 @@ impl DiskFile for SimFile {
     fn path(&self) -> &Path {
         &self.path
     }
-}
-
-pub(super) fn not_found(op: IoOp, path: &Path) -> IoError {
-    IoError::new(op, path, None, io::Error::from_raw_os_error(libc::ENOENT))
 }

@@ -18,16 +18,11 @@ pub enum Hang {
     Reads,
 }
 
+#[derive(Default)]
 pub(super) struct Hanging {
     hang: Option<Hang>,
     waiting: Vec<Waker>,
     pub(super) lanes: Lanes,
-}
-
-impl Hanging {
-    pub(super) fn new() -> Hanging {
-        Hanging { hang: None, waiting: Vec::new(), lanes: Lanes::new() }
-    }
 }
 
 /// Work in flight, until this is dropped.

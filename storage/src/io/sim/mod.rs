@@ -16,10 +16,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::{DiskBuffer, IoError, IoOp, IoResult};
+use super::{IoError, IoOp, IoResult};
 
 mod content;
 mod disk;
@@ -36,7 +35,7 @@ pub use hang::Hang;
 pub use model::{Event, Fate, Model, Op, OpId, Pending};
 pub use recording::{CrashMode, Recording, Sweep, fates};
 
-use disk::not_found;
+use futures_lite::future::yield_now;
 use model::Node;
 
 /// Alignment of the simulated device in bytes.
@@ -77,6 +76,7 @@ pub struct SimStats {
 #[derive(Clone)]
 pub struct SimDisk(Rc<RefCell<State>>);
 
+#[derive(Default)]
 struct State {
     model: Model,
     /// The model at the start of the recording, and the events since.
@@ -128,28 +128,6 @@ pub struct SimFile {
     dsync: bool,
 }
 
-/// A buffer of a simulated disk.
-pub struct SimBuffer(Vec<u8>);
-
-impl DiskBuffer for SimBuffer {
-    fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    fn bytes(&self) -> &[u8] {
-        &self.0
-    }
-
-    fn bytes_mut(&mut self) -> &mut [u8] {
-        &mut self.0
-    }
-
-    fn shorten(&mut self, len: usize) {
-        assert!(len <= self.0.len());
-        self.0.truncate(len);
-    }
-}
-
 impl SimDisk {
     /// Creates an empty disk with the root directory `/`. The seed determines the order of completions.
     pub fn new(seed: u64) -> SimDisk {
@@ -163,24 +141,10 @@ impl SimDisk {
             next_inode: model.inode_max() + 1,
             next_op: model.op_max() + 1,
             model,
-            recording: None,
-            watcher: None,
             rng: Rng::new(seed),
             delay_polls_max: 3,
-            slow_percent: 0,
-            lies: false,
-            hanging: hang::Hanging::new(),
-            stats: SimStats::default(),
-            halt_after_events: None,
-            faults: Vec::new(),
-            short_until: Duration::ZERO,
-            capacity_bytes: None,
-            clock: Duration::ZERO,
             clock_runs: true,
-            shared_time: None,
-            sleepers: BTreeSet::new(),
-            next_sleeper: 0,
-            memories: BTreeMap::new(),
+            ..State::default()
         })))
     }
 
@@ -385,10 +349,7 @@ impl SimDisk {
         if !self.0.borrow_mut().happen(done) {
             return std::future::pending().await;
         }
-        match errno {
-            None => Ok(()),
-            Some(number) => Err(IoError::new(kind, path, position, io::Error::from_raw_os_error(number))),
-        }
+        ended(errno, kind, path, position)
     }
 
     /// Runs an operation that changes nothing (a read or an open). It takes time and may fail, but is not an event.
@@ -403,10 +364,7 @@ impl SimDisk {
         if self.0.borrow().is_halted() {
             return std::future::pending().await;
         }
-        match errno {
-            None => Ok(()),
-            Some(number) => Err(IoError::new(kind, path, position, io::Error::from_raw_os_error(number))),
-        }
+        ended(errno, kind, path, position)
     }
 
     async fn wait(&self, polls: u64) {
@@ -418,25 +376,14 @@ impl SimDisk {
         }
     }
 
-    /// Free and total space according to the capacity.
-    pub(super) fn room(&self) -> crate::io::DiskSpace {
-        let state = self.0.borrow();
-        match state.capacity_bytes {
-            None => crate::io::DiskSpace { free: 1 << 50, total: 1 << 50 },
-            Some(total) => crate::io::DiskSpace { free: total.saturating_sub(used_bytes(&state.model)), total },
-        }
-    }
-
-    fn check_space(&self, inode: Option<u64>, end: u64, kind: IoOp, path: &Path) -> IoResult<()> {
+    fn check_space(&self, inode: u64, end: u64, kind: IoOp, path: &Path) -> IoResult<()> {
         let state = self.0.borrow();
         let Some(capacity) = state.capacity_bytes else {
             return Ok(());
         };
-        let size = |inode: u64| state.model.content(inode).map_or(0, |c| c.size());
-        let used = used_bytes(&state.model);
-        let grows = end.saturating_sub(inode.map_or(0, size));
-        if grows > 0 && used + grows > capacity {
-            return Err(IoError::new(kind, path, None, io::Error::from_raw_os_error(libc::ENOSPC)));
+        let grows = end.saturating_sub(state.model.size(inode));
+        if grows > 0 && used_bytes(&state.model) + grows > capacity {
+            return Err(IoError::os(kind, path, libc::ENOSPC));
         }
         Ok(())
     }
@@ -445,16 +392,18 @@ impl SimDisk {
         self.0.borrow().model.node(path).cloned()
     }
 
-    fn new_inode(&self) -> u64 {
-        let state = &mut *self.0.borrow_mut();
-        state.next_inode += 1;
-        state.next_inode - 1
+    /// Creates an empty file, and returns its inode.
+    async fn create(&self, path: &Path) -> IoResult<u64> {
+        let inode = self.0.borrow().next_inode;
+        self.0.borrow_mut().next_inode += 1;
+        self.perform(Op::Create { path: path.to_path_buf(), inode }, IoOp::Open, path, None).await?;
+        Ok(inode)
     }
 
     fn check_parent(&self, path: &Path, kind: IoOp) -> IoResult<()> {
         match path.parent().map(|parent| self.node(parent)) {
             Some(Some(Node::Dir)) => Ok(()),
-            _ => Err(not_found(kind, path)),
+            _ => Err(IoError::os(kind, path, libc::ENOENT)),
         }
     }
 
@@ -462,16 +411,11 @@ impl SimDisk {
         self.check_parent(path, IoOp::Write)?;
         let inode = match self.node(path) {
             Some(Node::File(inode)) => inode,
-            Some(Node::Dir) => return Err(IoError::new(IoOp::Write, path, None, io::Error::from_raw_os_error(libc::EISDIR))),
-            None => {
-                let inode = self.new_inode();
-                let create = Op::Create { path: path.to_path_buf(), inode };
-                self.perform(create, IoOp::Open, path, None).await?;
-                inode
-            }
+            Some(Node::Dir) => return Err(IoError::os(IoOp::Write, path, libc::EISDIR)),
+            None => self.create(path).await?,
         };
         self.perform(Op::SetSize { inode, size: 0 }, IoOp::Truncate, path, None).await?;
-        self.check_space(Some(inode), bytes.len() as u64, IoOp::Write, path)?;
+        self.check_space(inode, bytes.len() as u64, IoOp::Write, path)?;
         if !bytes.is_empty() {
             let write = Op::Write { inode, position: 0, data: Rc::from(bytes), dsync: false };
             self.perform(write, IoOp::Write, path, None).await?;
@@ -553,9 +497,14 @@ impl State {
     }
 }
 
+/// The outcome of an operation, which has failed if an error was injected.
+fn ended(errno: Option<i32>, kind: IoOp, path: &Path, position: Option<u64>) -> IoResult<()> {
+    errno.map_or(Ok(()), |number| Err(IoError::new(kind, path, position, io::Error::from_raw_os_error(number))))
+}
+
 /// Bytes of all files.
 fn used_bytes(model: &Model) -> u64 {
-    let size = |node: &Node| if let Node::File(inode) = node { model.content(*inode).map_or(0, |c| c.size()) } else { 0 };
+    let size = |node: &Node| if let Node::File(inode) = node { model.size(*inode) } else { 0 };
     model.names().values().map(size).sum()
 }
 
@@ -566,25 +515,5 @@ fn without_durability(op: Op) -> Op {
         // No file has this inode, so nothing is flushed.
         Op::SyncFile { .. } | Op::SyncDir { .. } | Op::SyncAll => Op::SyncFile { inode: u64::MAX },
         other => other,
-    }
-}
-
-/// Lets the other tasks of the executor run.
-fn yield_now() -> impl Future<Output = ()> {
-    YieldNow(false)
-}
-
-struct YieldNow(bool);
-
-impl Future for YieldNow {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if self.0 {
-            return Poll::Ready(());
-        }
-        self.0 = true;
-        context.waker().wake_by_ref();
-        Poll::Pending
     }
 }

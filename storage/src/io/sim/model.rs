@@ -124,19 +124,12 @@ struct PendingEntry {
 
 #[derive(Clone, Debug)]
 enum InFlight {
-    Write {
-        inode: u64,
-        dsync: bool,
-    },
-    SetSize {
-        inode: u64,
-    },
+    /// A write or a new size.
+    Change { inode: u64, dsync: bool },
+    /// A change of a directory.
     Entry,
     /// The changes and entries that were complete when the flush began.
-    Sync {
-        changes: Vec<(u64, OpId)>,
-        entries: Vec<OpId>,
-    },
+    Sync { changes: Vec<(u64, OpId)>, entries: Vec<OpId> },
 }
 
 /// The state of the simulated disk. Cloning is cheap enough to do it for every crash.
@@ -169,11 +162,11 @@ impl Model {
         let in_flight = match op {
             Op::Write { inode, position, data, dsync } => {
                 self.submit_write(id, *inode, *position, data);
-                InFlight::Write { inode: *inode, dsync: *dsync }
+                InFlight::Change { inode: *inode, dsync: *dsync }
             }
             Op::SetSize { inode, size } => {
                 self.push_change(*inode, id, Change::SetSize(*size));
-                InFlight::SetSize { inode: *inode }
+                InFlight::Change { inode: *inode, dsync: false }
             }
             Op::SyncFile { inode } => InFlight::Sync { changes: self.flushable(Some(*inode)), entries: Vec::new() },
             Op::SyncDir { path } => InFlight::Sync { changes: Vec::new(), entries: self.flushable_entries(|op| touches(op, path)) },
@@ -235,13 +228,12 @@ impl Model {
 
     fn complete(&mut self, id: OpId) {
         match self.in_flight.remove(&id).expect("completion of an operation in flight") {
-            InFlight::Write { inode, dsync } => {
+            InFlight::Change { inode, dsync } => {
                 self.finish_changes(inode, id);
                 if dsync {
                     self.commit_change(inode, id);
                 }
             }
-            InFlight::SetSize { inode } => self.finish_changes(inode, id),
             InFlight::Entry => {
                 let entry = self.entries.iter_mut().find(|e| e.id == id).expect("entry in flight");
                 entry.completed = true;
@@ -264,7 +256,7 @@ impl Model {
 
     fn fail(&mut self, id: OpId) {
         match self.in_flight.remove(&id).expect("failure of an operation in flight") {
-            InFlight::Write { inode, .. } | InFlight::SetSize { inode } => self.doom_change(inode, id),
+            InFlight::Change { inode, .. } => self.doom_change(inode, id),
             InFlight::Entry => {
                 for entry in self.entries.iter_mut().filter(|e| e.id == id) {
                     entry.doomed = true;
@@ -437,6 +429,10 @@ impl Model {
 
     pub(super) fn content(&self, inode: u64) -> Option<&Content> {
         self.inodes.get(&inode).map(|file| &file.live)
+    }
+
+    pub(super) fn size(&self, inode: u64) -> u64 {
+        self.content(inode).map_or(0, Content::size)
     }
 
     pub(super) fn inode_max(&self) -> u64 {

@@ -92,23 +92,17 @@ impl Sweep<'_> {
 
     /// All possible disks after a crash at this point if each pending change is either kept or lost. As there are 2^n of them, returns
     /// `None` if there are more than `pending_max` or 16 pending changes.
+    #[cfg(test)]
     pub(crate) fn crash_every_way(&self, pending_max: usize) -> Option<Vec<SimDisk>> {
         let pending = self.model.pending().len();
         if pending > pending_max.min(16) {
             return None;
         }
-        let ways = 0..1u64 << pending;
-        Some(
-            ways.map(|bits| {
-                let mut at = 0;
-                let survivor = self.model.crash(&mut |_| {
-                    at += 1;
-                    if bits >> (at - 1) & 1 == 1 { Fate::Keep } else { Fate::Lose }
-                });
-                SimDisk::from_model(survivor, bits)
-            })
-            .collect(),
-        )
+        let way = |bits: u64| {
+            let mut fates = (0..).map(|at| if bits >> at & 1 == 1 { Fate::Keep } else { Fate::Lose });
+            self.crash_with(bits, &mut |_| fates.next().expect("the range has no end"))
+        };
+        Some((0..1 << pending).map(way).collect())
     }
 }
 

@@ -1,6 +1,5 @@
 //! A simulated process that has no file descriptor left for a while.
 
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ impl SimDisk {
     /// Runs a call that needs a descriptor, as a real disk does.
     pub(super) async fn with_descriptor<T>(&self, op: IoOp, path: &Path, call: impl AsyncFn() -> IoResult<T>) -> IoResult<T> {
         let attempt = async || match self.lacks_descriptors() {
-            true => Err(IoError::new(op, path, None, io::Error::from_raw_os_error(libc::EMFILE))),
+            true => Err(IoError::os(op, path, libc::EMFILE)),
             false => call().await,
         };
         shortage::outlast(self, |_| (), attempt).await
