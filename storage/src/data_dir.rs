@@ -28,7 +28,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use nix::fcntl::{Flock, FlockArg};
 
-use crate::error::{StorageError, StorageResult};
+use crate::error::{StorageError, StorageResult, fine_if_full};
 use crate::io::{Disk, IoError, IoOp, list_if_present, regular};
 use crate::limits::SMALL_FILE_BYTES_MAX;
 use crate::snapshot_file::{Snapshot, SnapshotFile, SnapshotKind};
@@ -264,26 +264,16 @@ impl DataDir {
             self.create_dirs(disk).await?;
             if found.sequence == 1 || found.alone || found.damaged.or(found.older_damaged).is_some() {
                 // It never changes: two copies, so that damage to one is no harm.
-                match file.write(disk, found.version, &found.bytes).await {
-                    Err(error) if !error.is_disk_full() => return Err(error),
-                    _ => {}
-                }
+                fine_if_full(file.write(disk, found.version, &found.bytes).await)?;
             }
             return Ok(meta);
         }
-        for entry in disk.list_dir(&self.root).await? {
-            if entry.is_dir && empty.contains(&entry.name.as_str()) {
-                let dir = self.root.join(&entry.name);
-                if !disk.list_dir(&dir).await?.is_empty() {
-                    return Err(StorageError::corrupt(
-                        &self.root,
-                        None,
-                        format!(
-                            "{} contains data, but the directory has no identity (meta.a or meta.b). Restore these files from a backup",
-                            dir.display()
-                        ),
-                    ));
-                }
+        for entry in disk.list_dir(&self.root).await?.iter().filter(|entry| entry.is_dir && empty.contains(&entry.name.as_str())) {
+            let dir = self.root.join(&entry.name);
+            if !disk.list_dir(&dir).await?.is_empty() {
+                let advice = "Restore these files from a backup";
+                let why = format!("{} contains data, but the directory has no identity (meta.a or meta.b). {advice}", dir.display());
+                return Err(StorageError::corrupt(&self.root, None, why));
             }
         }
         self.create_dirs(disk).await?;

@@ -241,6 +241,11 @@ impl StorageError {
     }
 }
 
+/// For a write that can be done without when the device has no room for it.
+pub(crate) fn fine_if_full(result: StorageResult<()>) -> StorageResult<()> {
+    result.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })
+}
+
 fn at(position: &Option<u64>) -> String {
     position.map(|p| format!(" at byte {p}")).unwrap_or_default()
 }

@@ -3,15 +3,14 @@
 //! Single-threaded. A waiter reads `generation`, checks its condition, then awaits `changed(generation)`: a change in between is never
 //! missed.
 
-use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
-use std::task::{Poll, Waker};
+use crate::journal::signal::Signal;
+use std::cell::Cell;
 
 /// The wake-up.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Notify {
     generation: Cell<u64>,
-    wakers: RefCell<Vec<Waker>>,
+    signal: Signal,
 }
 
 impl Notify {
@@ -23,31 +22,12 @@ impl Notify {
     /// Wakes all waiting tasks.
     pub(crate) fn notify(&self) {
         self.generation.set(self.generation.get() + 1);
-        // Taken out first: a waker may run code that waits again.
-        let mut woken = std::mem::take(&mut *self.wakers.borrow_mut());
-        for waker in woken.drain(..) {
-            waker.wake();
-        }
-        // The list's memory is kept for the next waiters.
-        let mut wakers = self.wakers.borrow_mut();
-        if wakers.capacity() == 0 {
-            *wakers = woken;
-        }
+        self.signal.notify();
     }
 
     /// Waits until the generation is not `since` any more.
-    pub(crate) async fn changed(&self, since: u64) {
-        poll_fn(|cx| {
-            if self.generation.get() != since {
-                return Poll::Ready(());
-            }
-            let mut wakers = self.wakers.borrow_mut();
-            if !wakers.iter().any(|w| w.will_wake(cx.waker())) {
-                wakers.push(cx.waker().clone());
-            }
-            Poll::Pending
-        })
-        .await;
+    pub(crate) fn changed(&self, since: u64) -> impl Future<Output = ()> {
+        self.signal.until(move || (self.generation.get() != since).then_some(()))
     }
 }
 

@@ -106,26 +106,13 @@ struct Parts<D: Disk> {
 
 impl<D: Disk> Store<D> {
     /// Opens the shard's journal (its content was recovered before) and the checkpoint. `recover` must have run in this process.
-    /// Device errors poison this store alone: see `open_sharing`.
+    /// Device errors poison this store alone: see `open_on`.
     pub async fn open(disk: D, dir: &DataDir, journal: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
-        Store::open_sharing(disk, dir, journal, config, Poison::new(), Claims::default()).await
-    }
-
-    /// As `open`, with a place for device errors, and a count of what is taken of the disk's room, that all stores of a data directory
-    /// share.
-    pub async fn open_sharing(
-        disk: D,
-        dir: &DataDir,
-        journal_id: JournalId,
-        config: StoreConfig,
-        poison: Poison,
-        claims: Claims,
-    ) -> Result<Self, StorageError> {
-        Store::open_on(disk, Arc::new(Volume::new(dir.clone(), poison, claims)), journal_id, config).await
+        Store::open_on(disk, Arc::new(Volume::new(dir.clone(), Poison::new(), Claims::default())), journal, config).await
     }
 
     /// As `open`, beside the stores of other shards on the same volume.
-    pub(crate) async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
+    pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
         let Volume { dir, poison, claims, .. } = &*volume;
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "store", value: 0, why })?;
         let (base, recovered) = CheckpointFile::open(&disk, dir, BASE_NAME).await?;
@@ -394,7 +381,7 @@ impl<D: Disk> Store<D> {
 
     /// True if reads from files are copied to memory, because the disk has no `sendfile`.
     pub fn copies_reads(&self) -> bool {
-        !self.0.logs.open.send_supported()
+        !self.0.logs.open.send_supported.get()
     }
 
     /// The logs in which a reader or the scrubber has met damage. A log stays among them until it is deleted or renewed.
@@ -420,18 +407,18 @@ impl<D: Disk> Store<D> {
             journal: logs.journal.usage(),
             journal_stats: logs.journal.stats(),
             journal_costs: logs.journal.costs(),
-            checkpoints: self.0.checkpoints.written(),
-            segment_bytes_written: logs.segment_bytes_written(),
-            placed_bytes: logs.bulk.placed_bytes(),
-            behind_bytes: logs.bulk.behind_bytes(),
+            checkpoints: self.0.checkpoints.written.get(),
+            segment_bytes_written: logs.segment_bytes_written.get(),
+            placed_bytes: logs.bulk.placed_bytes.get(),
+            behind_bytes: logs.bulk.behind_bytes.get(),
             journaled_bytes: logs.bulk.journaled_bytes.get(),
             open_files: logs.open.files().len(),
-            backpressure: logs.refused_appends(),
+            backpressure: logs.refused_appends.get(),
             free_bytes: logs.space.free_bytes(),
             space_low: logs.space.is_low(),
-            damaged_blocks: logs.damage.blocks(),
-            checked_bytes: logs.damage.checked_bytes(),
-            sidecars_rebuilt: logs.damage.sidecars_rebuilt(),
+            damaged_blocks: logs.damage.blocks.get(),
+            checked_bytes: logs.damage.checked_bytes.get(),
+            sidecars_rebuilt: logs.damage.sidecars_rebuilt.get(),
             cleaned: self.0.cleaner.stats(),
         }
     }

@@ -18,7 +18,7 @@ fuzz_target!(|input: &[u8]| {
         let path = dir.journal(JournalId(JOURNAL));
         let mut seen = Vec::new();
         let mut bytes = 0;
-        let first = replay(&disk, &path, &|_| 0, &mut |header, data| {
+        let first = replay(&disk, &path, &|_| 0, &mut |_, header, data| {
             bytes += data.len();
             seen.push((header, data.len()));
             Ok(())
@@ -26,7 +26,7 @@ fuzz_target!(|input: &[u8]| {
         .await;
         assert!(bytes <= file.len(), "{bytes} bytes of entries from {} bytes of frames", file.len());
         let mut again = seen.iter();
-        let second = replay(&disk, &path, &|_| 0, &mut |header, data| {
+        let second = replay(&disk, &path, &|_| 0, &mut |_, header, data| {
             assert_eq!(again.next(), Some(&(header, data.len())));
             Ok(())
         })

@@ -3,7 +3,8 @@
 //! Checkpoints begin under journal or memory pressure, and after 32 MiB of journal, 256 MiB of placed runs or `flush_interval` if a log has
 //! unsaved changes. `trickle.rs` stretches that interval.
 
-use futures_util::future::{Either, select};
+use futures_util::future::select;
+use std::pin::pin;
 
 use super::Checkpoints;
 use super::cycle::{FULL_RETRY, cycle, needless};
@@ -36,7 +37,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
     let mut searched_at = 0;
     let mut last_freeing = last_cycle;
     loop {
-        let since = store.work().generation();
+        let since = store.work.generation();
         if store.is_closing() {
             return Ok(());
         }
@@ -58,7 +59,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
         // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
         let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
         let written = bytes - last_bytes;
-        let placed = store.bulk.placed_bytes();
+        let placed = store.bulk.placed_bytes.get();
         let much = written >= RESTART_BYTES || placed - last_placed >= PLACED_BYTES;
         let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
         if usage.newest != last_append.0 {
@@ -107,8 +108,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             match cycle(checkpoints, file, horizon, size, false).await {
                 Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
                     store.has_other_changes.set(store.has_other_changes.get() || had_other_changes);
-                    store.space.note_full(&error);
-                    wait_for_room(store).await;
+                    wait_for_room(store, &error).await;
                     continue;
                 }
                 done => done?,
@@ -155,10 +155,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
             store.journal.flush_written().await?;
             let _lock = checkpoints.lock().await;
             match flush_all(store, &store.dirty_logs(), FlushMode::WriteBehind, size).await {
-                Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => {
-                    store.space.note_full(&error);
-                    wait_for_room(store).await;
-                }
+                Err(error) if error.is_disk_full() && !store.poison.is_poisoned() => wait_for_room(store, &error).await,
                 done => done?,
             }
         }
@@ -173,11 +170,12 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), Sto
 
 /// About the bytes that the flusher has written to segments so far.
 fn flusher_bytes<D: Disk>(store: &ShardLogs<D>) -> u64 {
-    store.segment_bytes_written().saturating_sub(store.bulk.placed_bytes())
+    store.segment_bytes_written.get().saturating_sub(store.bulk.placed_bytes.get())
 }
 
 /// Waits a while before a write is repeated for which the device had no room; logs that are deleted meanwhile make some.
-async fn wait_for_room<D: Disk>(store: &ShardLogs<D>) {
+async fn wait_for_room<D: Disk>(store: &ShardLogs<D>, error: &StorageError) {
+    store.space.note_full(error);
     store.disk.sleep(FULL_RETRY).await;
 }
 
@@ -196,12 +194,8 @@ const PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(250);
 /// Where each log has written this many blocks since the last cycle, its last one is written too although it is not full.
 const LAST_BLOCK_SHARE: u64 = 16;
 
-/// Waits for a wake-up, for pressure in the journal, or for a while.
+/// Waits for a wake-up, or for a while.
 pub(super) async fn wait<D: Disk>(store: &ShardLogs<D>, since: u64) {
     let pause = (store.config.flush_interval / 4).clamp(PAUSE_MIN, PAUSE_MAX);
-    let wake = std::pin::pin!(store.work().changed(since));
-    let sleep = std::pin::pin!(store.disk.sleep(pause));
-    match select(wake, sleep).await {
-        Either::Left(_) | Either::Right(_) => {}
-    }
+    select(pin!(store.work.changed(since)), pin!(store.disk.sleep(pause))).await;
 }

@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use coreline_wire::ids::{Offset, TopicPartition};
-use futures_util::future::{Either, select};
 use futures_util::lock::MutexGuard;
 use futures_util::stream::{self, StreamExt};
 
@@ -27,8 +26,8 @@ use crate::log::write::flusher::{FlushMode, flush_all};
 use crate::log::write::segment_writer::{give_back, segment_file};
 use crate::log::write::write_size::WriteSize;
 use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
-use crate::segment::name;
 use crate::segment::sums::{SavedSums, SumMarks};
+use crate::segment::{Segment, name};
 
 /// Flushes everything and writes the last checkpoint. Appends have stopped.
 pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
@@ -321,15 +320,8 @@ impl<D: Disk> Flushed<D> {
 
 /// Cuts completely written sealed segments to their exact size and saves their indexes. Returns those that will be finished by the sync.
 pub(crate) async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> Result<Vec<Offset>, StorageError> {
-    let ready: Vec<(Offset, u32, u64)> = {
-        let state = log.state.borrow();
-        state
-            .segments
-            .iter()
-            .filter(|s| s.sealed && !s.trimmed && s.written == s.size)
-            .map(|s| (s.base_offset, s.size, s.allocated))
-            .collect()
-    };
+    let is_ready = |s: &&Segment| s.sealed && !s.trimmed && s.written == s.size;
+    let ready: Vec<_> = log.state.borrow().segments.iter().filter(is_ready).map(|s| (s.base_offset, s.size, s.allocated)).collect();
     for &(base, size, allocated) in &ready {
         if !size.is_multiple_of(store.disk.alignment() as u32) || allocated > u64::from(size) {
             let file = segment_file(store, log, base).await?;
@@ -411,14 +403,11 @@ pub(crate) async fn unless_full<D: Disk, T>(store: &ShardLogs<D>, wait: impl Fut
         loop {
             store.disk.sleep(FULL_RETRY).await;
             if let Some(error) = store.journal.no_room() {
-                return error;
+                return Err(error);
             }
         }
     };
-    match select(std::pin::pin!(wait), std::pin::pin!(no_room)).await {
-        Either::Left((done, _)) => Ok(done),
-        Either::Right((error, _)) => Err(error),
-    }
+    futures_lite::future::or(async { Ok(wait.await) }, no_room).await
 }
 
 /// A snapshot of a log's producers: its bytes, the offset up to which it knows them, and the frame of the newest batch in it.
@@ -466,15 +455,8 @@ async fn save_producers<D: Disk>(
             0 => SavedProducers::None,
             len if len <= PRODUCERS_INLINE_BYTES_MAX => SavedProducers::Inline(bytes.clone()),
             _ => {
-                let path = log.path(&name::producer_snapshot_file(*offset));
-                match store.disk.write_file_unsynced(&path, &file_content(bytes, *offset)).await {
-                    // The one before lacks what a recovery point that moves on would leave behind: no checkpoint before there is room.
-                    Err(error) if error.is_disk_full() => {
-                        store.poison.guard(store.disk.remove_file(&path).await)?;
-                        return Err(error.into());
-                    }
-                    written => store.poison.guard(written)?,
-                }
+                // The one before lacks what a recovery point that moves on would leave behind: no checkpoint before there is room.
+                store.write_whole_file(&log.path(&name::producer_snapshot_file(*offset)), &file_content(bytes, *offset)).await?;
                 SavedProducers::File(*offset)
             }
         });

@@ -43,17 +43,18 @@ pub(crate) struct Checkpoints<D: Disk> {
     logs: Rc<ShardLogs<D>>,
     /// One checkpoint, write-behind pass, exchange of segments or removal at a time.
     file: Mutex<CheckpointFile>,
-    journal_id: JournalId,
+    pub(crate) journal_id: JournalId,
     /// Frames of the journal up to here are not needed beside what is saved; changes under the lock of `file`.
     covered: Cell<Ticket>,
     /// The log whose index the next checkpoint looks at first.
     index_turn: Cell<TopicPartition>,
     /// What is saved of the logs in memory is newer than any table on the disk: a recovery would still write into segments that seem
     /// finished.
-    table_behind: Cell<bool>,
-    written: Cell<u64>,
+    pub(crate) table_behind: Cell<bool>,
+    /// Checkpoints written.
+    pub(crate) written: Cell<u64>,
     /// Segments below a log start that were removed, and their bytes.
-    removed: Cell<(u64, u64)>,
+    pub(crate) removed: Cell<(u64, u64)>,
     /// Tasks that are removing the files of such segments, without the lock.
     removing: Cell<usize>,
     removal_ended: Notify,
@@ -132,25 +133,5 @@ impl<D: Disk> Checkpoints<D> {
     /// No table or journal has a log any more, so later tables need not say that it has left.
     pub(crate) fn forget_departure(&self, tp: TopicPartition) {
         self.departed.borrow_mut().remove(&tp);
-    }
-
-    /// The journal of the logs.
-    pub(crate) fn journal_id(&self) -> JournalId {
-        self.journal_id
-    }
-
-    /// See the field.
-    pub(crate) fn is_table_behind(&self) -> bool {
-        self.table_behind.get()
-    }
-
-    /// Checkpoints written.
-    pub(crate) fn written(&self) -> u64 {
-        self.written.get()
-    }
-
-    /// Segments below a log start that were removed, and their bytes.
-    pub(crate) fn removed(&self) -> (u64, u64) {
-        self.removed.get()
     }
 }

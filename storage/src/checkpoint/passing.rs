@@ -66,8 +66,8 @@ impl<D: Disk> Checkpoints<D> {
     /// Waits until the background task has written a table with which recovery needs nothing of what the journal has now. The wait can be
     /// dropped at any time.
     pub(crate) async fn cover_present(&self) -> StorageResult<()> {
-        let (frame, written) = (self.durable_frame().await?, self.written());
-        while self.covered.get() < frame || self.written() == written {
+        let (frame, written) = (self.durable_frame().await?, self.written.get());
+        while self.covered.get() < frame || self.written.get() == written {
             self.logs.volume.check()?;
             if self.logs.is_closing() {
                 return Err(StorageError::Closed);

@@ -21,7 +21,7 @@ pub(super) async fn sync_all<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<()
     // More than half of the interval, so that there are fewer than two flushes in each.
     let (wanted, began, gap) = (syncs.next(), store.disk.now(), store.config.flush_interval * 5 / 8);
     while is_calm(checkpoints) && !syncs.is_due(wanted, store.disk.now(), gap) {
-        wait(store, store.work().generation()).await;
+        wait(store, store.work.generation()).await;
     }
     checkpoints.idled.set(store.disk.now() - began);
     syncs.reach(wanted, &store.disk, &store.poison).await

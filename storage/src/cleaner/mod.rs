@@ -23,13 +23,14 @@ use crate::error::StorageError;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
 use setbacks::{Chore, Setback, Setbacks};
-use stats::{Cleaned, CleanedStats};
+use stats::CleanedStats;
 
 /// The cleaner of one shard's logs.
 pub(crate) struct Cleaner<D: Disk> {
     logs: Rc<ShardLogs<D>>,
     checkpoints: Rc<Checkpoints<D>>,
-    stats: Cleaned,
+    /// Without the removed segments, which the checkpoints count.
+    stats: RefCell<CleanedStats>,
     /// Logs that were deleted and whose directories are to be removed.
     deleted: RefCell<Vec<TopicPartition>>,
     /// The one whose directory is being removed.
@@ -51,7 +52,7 @@ impl<D: Disk> Cleaner<D> {
         Cleaner {
             logs,
             checkpoints,
-            stats: Cleaned::default(),
+            stats: RefCell::default(),
             deleted: RefCell::default(),
             removing: Cell::new(None),
             compacting: Cell::new(None),
@@ -104,7 +105,7 @@ impl<D: Disk> Cleaner<D> {
 
     /// The counters so far.
     pub(crate) fn stats(&self) -> CleanedStats {
-        let (segments_removed, bytes_removed) = self.checkpoints.removed();
-        CleanedStats { segments_removed, bytes_removed, ..self.stats.get() }
+        let (segments_removed, bytes_removed) = self.checkpoints.removed.get();
+        CleanedStats { segments_removed, bytes_removed, ..*self.stats.borrow() }
     }
 }

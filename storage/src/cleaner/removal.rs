@@ -16,7 +16,7 @@ impl<D: Disk> Cleaner<D> {
     pub(crate) async fn remove_deleted(&self) -> Result<(), StorageError> {
         let store = &self.logs;
         loop {
-            let since = store.work().generation();
+            let since = store.work.generation();
             if store.is_closing() {
                 return Ok(());
             }
@@ -26,7 +26,7 @@ impl<D: Disk> Cleaner<D> {
             let again = || self.setbacks.borrow().due(Chore::Removal, store.disk.now());
             self.removing.set(next.map(|at| self.deleted.borrow_mut().swap_remove(at)).or_else(again));
             let Some(tp) = self.removing.get() else {
-                select(pin!(store.work().changed(since)), pin!(store.disk.sleep(CHECK_EVERY))).await;
+                select(pin!(store.work.changed(since)), pin!(store.disk.sleep(CHECK_EVERY))).await;
                 continue;
             };
             // A cycle that has begun might still write into it; no later one does.
@@ -50,7 +50,7 @@ impl<D: Disk> Cleaner<D> {
                 continue;
             }
             self.forget_setback(Chore::Removal, tp);
-            self.stats.update(|stats| stats.logs_removed += 1);
+            self.stats.borrow_mut().logs_removed += 1;
         }
     }
 

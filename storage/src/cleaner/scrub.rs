@@ -102,7 +102,7 @@ impl<D: Disk> Cleaner<D> {
         }
         let running = self.scrubs_since.get().map_or(0, |since| self.logs.disk.now().saturating_sub(since).as_secs());
         let seconds = if terms.bytes_per_second == 0 { 0 } else { running.max((terms.step().as_secs_f64() * steps as f64) as u64) };
-        self.stats.update(|stats| stats.scrub_pass_seconds = seconds);
+        self.stats.borrow_mut().scrub_pass_seconds = seconds;
     }
 }
 
@@ -198,7 +198,7 @@ async fn scrub_segment<D: Disk>(
         // Sums that were forgotten meanwhile, because memory was short: the next pass.
         let Some((expected, end, bytes)) = read? else { continue };
         report.bytes += bytes.len() as u64;
-        cleaner.stats.update(|stats| stats.scrubbed_bytes += bytes.len() as u64);
+        cleaner.stats.borrow_mut().scrubbed_bytes += bytes.len() as u64;
         let mut found = bytes.chunks(SUM_BLOCK_BYTES as usize);
         for (block, sum) in expected {
             let block_end = (block + 1).saturating_mul(SUM_BLOCK_BYTES).min(end);

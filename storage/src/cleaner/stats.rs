@@ -1,7 +1,5 @@
 //! `CleanedStats`: what retention, deletion, compaction and the scrubber of a store did.
 
-use std::cell::Cell;
-
 /// What retention, deletion and compaction did since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanedStats {
@@ -23,22 +21,4 @@ pub struct CleanedStats {
     pub scrubbed_bytes: u64,
     /// How long a pass of the scrubber takes, as last measured; 0 while it is off.
     pub scrub_pass_seconds: u64,
-}
-
-/// The counters behind [`CleanedStats`], without removed segments, which the checkpoints count.
-#[derive(Default)]
-pub(crate) struct Cleaned(Cell<CleanedStats>);
-
-impl Cleaned {
-    /// The current values.
-    pub(crate) fn get(&self) -> CleanedStats {
-        self.0.get()
-    }
-
-    /// Updates the counters.
-    pub(crate) fn update(&self, change: impl FnOnce(&mut CleanedStats)) {
-        let mut stats = self.0.get();
-        change(&mut stats);
-        self.0.set(stats);
-    }
 }

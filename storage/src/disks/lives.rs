@@ -13,7 +13,7 @@ use super::start::{Inventory, OpenDisks};
 use crate::checkpoint::table::{self, BASE_NAME, CheckpointFile};
 use crate::cleaner::linked;
 use crate::data_dir::DataDir;
-use crate::error::{StorageError, StorageResult};
+use crate::error::{StorageError, StorageResult, fine_if_full};
 use crate::io::Disk;
 use crate::limits::SMALL_FILE_BYTES_MAX;
 use crate::recovery::deferred;
@@ -90,7 +90,7 @@ impl<D: Disk> OpenDisks<D> {
                 }
                 if lives.is_empty() {
                     // A start must not fail on a full disk for a stamp that nothing needs yet.
-                    return raise(disk, dir, newest).await.or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) });
+                    return fine_if_full(raise(disk, dir, newest).await);
                 }
                 if stamp == Stamp(None) {
                     let path = dir.lives();

@@ -64,6 +64,14 @@ impl Poison {
             StorageError::Io(e)
         })
     }
+
+    /// The same for work that touches no file that counts: a full disk ends that work and nothing else.
+    pub(crate) fn guard_unless_full<T>(&self, result: IoResult<T>) -> StorageResult<T> {
+        match result {
+            Err(error) if error.is_disk_full() => Err(error.into()),
+            other => self.guard(other),
+        }
+    }
 }
 
 fn poisons(error: &IoError) -> bool {

@@ -227,7 +227,7 @@ impl<D: Disk> FrameQueue<D> {
         let mut sequence = 0;
         while at < data.len() {
             let left = FRAME_HEADER_BYTES + entry_bytes(data.len() - at);
-            let place = self.begin(disk, left.min(self.space.frame_bytes_max()), written);
+            let place = self.begin(disk, left.min(self.space.frame_bytes_max), written);
             let piece = data.slice(at..at + fragment_bytes_max(place.len_max));
             sequence = self.put(disk, header, Fragment { at: at as u32, total }, piece, durable);
             at += piece.len();
@@ -254,7 +254,7 @@ impl<D: Disk> FrameQueue<D> {
         self.close_building();
         let len_min = self.space.padded(len_min);
         let mut place = self.space.place(len_min).expect("room was checked");
-        let sequence = self.space.last_sequence() + 1;
+        let sequence = self.space.last_sequence + 1;
         let piece = self.shared.as_mut().and_then(|shared| shared.begin(sequence, len_min, place.len_max, written));
         let mut stale_until = usize::MAX;
         let buffer = if let Some(piece) = piece {
@@ -339,7 +339,7 @@ impl<D: Disk> FrameQueue<D> {
 
     /// Newest frame that holds an entry.
     pub(super) fn newest(&self) -> u64 {
-        self.building.as_ref().map_or(self.space.last_sequence(), |b| b.sequence)
+        self.building.as_ref().map_or(self.space.last_sequence, |b| b.sequence)
     }
 
     /// Takes the next frame, complete with header and checksum; `file_bytes` says how long the file of a slot is at least.
@@ -358,7 +358,7 @@ impl<D: Disk> FrameQueue<D> {
             generation: identity.generation,
             sequence: building.sequence,
             completed,
-            released: self.space.released(),
+            released: self.space.released,
             file_units: (file_bytes(building.place.slot) / FILE_UNIT) as u16,
             len: len as u32,
             payload_len: (building.used - FRAME_HEADER_BYTES) as u32,

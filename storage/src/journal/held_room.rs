@@ -41,7 +41,7 @@ impl<D: Disk> Journal<D> {
     /// Ends the hold on room.
     pub(crate) fn give_back(&self, room: usize) {
         self.0.state.borrow_mut().held_bytes -= room;
-        self.0.wake_callers();
+        self.0.progress.notify();
     }
 
     /// Whether there is an arena, in which a batch would outlive the process together with everything before it. The first call has one

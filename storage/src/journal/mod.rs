@@ -14,7 +14,7 @@ use std::rc::Rc;
 use crate::error::{StorageError, StorageResult};
 use crate::io::shared_memory::PrivateMemory;
 use crate::io::slabs::Slab;
-use crate::io::{Disk, IoError, IoOp, Poison};
+use crate::io::{Disk, IoError, IoOp};
 use crate::snapshot_file::SnapshotFile;
 
 mod arena;
@@ -43,7 +43,7 @@ mod writer;
 pub use crate::config::SyncMode;
 pub use costs::{CostRange, JournalCosts};
 pub use entry_data::EntryData;
-pub use replay::{replay, replay_with_frames};
+pub use replay::replay;
 pub use shared::save_left;
 pub(crate) use shared::was_memory_in_use;
 pub use types::{
@@ -96,12 +96,10 @@ struct Inner<D: Disk> {
     work: Signal,
     /// Wakes callers: tickets completed, space freed, writer ended.
     progress: Signal,
-    /// Wakes the flusher: room is short, or the writer has ended.
-    pressure: Signal,
     on_frame: RefCell<Option<FrameHook>>,
     on_written: RefCell<Option<WrittenHook>>,
     /// Zeros for the file being prepared.
-    zeros: RefCell<Option<Rc<D::Buffer>>>,
+    zeros: recycle::Zeros<D>,
 }
 
 type FrameHook = Box<dyn FnMut(FrameCost)>;
@@ -127,7 +125,6 @@ struct State<D: Disk> {
     /// Sequence of the newest checkpoint table of this journal.
     table: u64,
     costs: Costs,
-    running: bool,
     closed: bool,
     /// The journal is closed and everything pushed is durable.
     drained: bool,
@@ -137,8 +134,6 @@ struct State<D: Disk> {
     shared_memory_wanted: bool,
     /// A log is busy enough to be written behind.
     arena_wanted: bool,
-    /// A push was refused for lack of files since the last release.
-    space_refused: bool,
     stats: JournalStats,
 }
 
@@ -162,13 +157,11 @@ impl<D: Disk> Journal<D> {
             flush_running: false,
             table: 0,
             costs: opened.costs,
-            running: false,
             closed: false,
             drained: false,
             ended: false,
             shared_memory_wanted: false,
             arena_wanted: false,
-            space_refused: false,
             stats: opened.stats,
         };
         tracing::info!(
@@ -190,7 +183,6 @@ impl<D: Disk> Journal<D> {
             frames: Signal::default(),
             work: Signal::default(),
             progress: Signal::default(),
-            pressure: Signal::default(),
             on_frame: RefCell::new(None),
             on_written: RefCell::new(None),
             zeros: RefCell::new(None),
@@ -213,7 +205,6 @@ impl<D: Disk> Journal<D> {
             state.stats.pushes_refused += u64::from(matches!(refused, StorageError::Full));
             return Err(refused);
         }
-        let was_low = inner.is_low(state);
         let written = state.marks.written();
         let newest = state.frames.newest();
         let sequence = state.frames.push(&inner.disk, &header, data, after == AckAfter::Flush, written);
@@ -228,9 +219,6 @@ impl<D: Disk> Journal<D> {
         } else if sequence > newest || is_hastened {
             // From now on a timer has the frame written.
             inner.wake_writer();
-        }
-        if !was_low && inner.is_low(state) {
-            inner.wake_callers();
         }
         Ok(Ticket(sequence))
     }
@@ -331,10 +319,9 @@ impl<D: Disk> Journal<D> {
         let completed = state.marks.completed();
         assert!(up_to.0 <= completed, "release of {up_to:?}, which is not durable (completed: {completed})");
         state.frames.release(up_to.0);
-        state.space_refused = false;
         state.retire_files();
         inner.wake_writer();
-        inner.wake_callers();
+        inner.progress.notify();
     }
 
     /// Reports that this journal's checkpoint table number `sequence` is durable. The journal's state records it with its next write, at
@@ -344,17 +331,6 @@ impl<D: Disk> Journal<D> {
         self.0.wake_writer();
     }
 
-    /// Resolves when half of the journal is used or a push was refused for lack of space: the flusher should then make room. Resolves at
-    /// once while that is the case.
-    pub async fn pressure(&self) -> StorageResult<()> {
-        let inner = &*self.0;
-        let look = || {
-            let state = inner.state.borrow();
-            if inner.is_low(&state) { Some(Ok(())) } else { inner.check_alive(&state).err().map(Err) }
-        };
-        inner.pressure.until(look).await
-    }
-
     /// How full it is.
     pub fn usage(&self) -> JournalUsage {
         let state = self.0.state.borrow();
@@ -362,7 +338,7 @@ impl<D: Disk> Journal<D> {
         JournalUsage {
             bytes_used: space.bytes_used(),
             bytes_limit: space.bytes_limit(),
-            oldest: Ticket(space.released() + 1),
+            oldest: Ticket(space.released + 1),
             newest: Ticket(state.frames.newest()),
         }
     }
@@ -370,7 +346,7 @@ impl<D: Disk> Journal<D> {
     /// The disk-full error while there is no space for the next file that frames wait for.
     pub(crate) fn no_room(&self) -> Option<StorageError> {
         let state = self.0.state.borrow();
-        let no_room = state.files.no_room && state.files.may_lack(state.frames.space.head_slot());
+        let no_room = state.files.no_room && state.files.may_lack(state.frames.space.head_slot);
         let error = || IoError::os(IoOp::Allocate, &self.0.dir, libc::ENOSPC);
         no_room.then(|| error().into())
     }
@@ -406,13 +382,9 @@ impl<D: Disk> Journal<D> {
     }
 
     /// The mode in use (never `Probe`).
+    #[cfg(test)]
     pub(crate) fn sync_mode(&self) -> SyncMode {
         self.0.mode
-    }
-
-    /// The flag that remembers this journal's device errors.
-    pub fn poison(&self) -> Poison {
-        self.0.config.poison.clone()
     }
 
     /// The generation of this opening.
@@ -434,7 +406,7 @@ impl<D: Disk> Journal<D> {
     pub fn close(&self) {
         self.0.state.borrow_mut().closed = true;
         self.0.wake_writer();
-        self.0.wake_callers();
+        self.0.progress.notify();
     }
 }
 
@@ -442,19 +414,6 @@ impl<D: Disk> Inner<D> {
     fn wake_writer(&self) {
         self.frames.notify();
         self.work.notify();
-    }
-
-    fn wake_callers(&self) {
-        self.progress.notify();
-        self.pressure.notify();
-    }
-
-    /// The same after a step of a frame, which concerns the flusher only if room is short.
-    fn report_progress(&self) {
-        self.progress.notify();
-        if self.is_low(&self.state.borrow()) {
-            self.pressure.notify();
-        }
     }
 
     /// Checks that an entry of `bytes` bytes can be taken; claims another file for it if necessary.
@@ -475,26 +434,12 @@ impl<D: Disk> Inner<D> {
         if bytes as u64 > bytes_max {
             return Err(StorageError::EntryTooLarge { bytes: bytes as u64, bytes_max });
         }
-        if !state.find_files_for(bytes) {
-            if !state.space_refused {
-                state.space_refused = true;
-                self.wake_callers();
-            }
-            return Err(StorageError::Full);
-        }
-        Ok(())
+        if state.find_files_for(bytes) { Ok(()) } else { Err(StorageError::Full) }
     }
 
     fn check_alive(&self, state: &State<D>) -> StorageResult<()> {
         self.config.poison.check()?;
         if state.ended { Err(StorageError::Closed) } else { Ok(()) }
-    }
-
-    /// Whether the flusher should make room.
-    #[inline]
-    fn is_low(&self, state: &State<D>) -> bool {
-        let space = &state.frames.space;
-        state.space_refused || space.bytes_used() * 2 >= space.bytes_limit()
     }
 }
 

@@ -18,8 +18,8 @@ use futures_lite::future::or;
 use super::costs::Costs;
 use super::state::{JournalState, STATE_VERSION};
 use super::{Identity, Inner, JournalConfig, JournalStats, SyncMode, shared, sync_mode};
-use crate::error::{StorageError, StorageResult};
-use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode, Poison};
+use crate::error::{StorageError, StorageResult, fine_if_full};
+use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
 use crate::limits::{JOURNAL_FILES_MAX, JOURNAL_FILES_MIN};
 use crate::snapshot_file::SnapshotFile;
 use crate::space::budget::Claims;
@@ -105,11 +105,8 @@ pub(super) async fn list<D: Disk>(disk: &D, dir: &Path) -> StorageResult<Vec<(u6
         let Some(number) = entry.name.strip_suffix(".frames").and_then(|number| number.parse::<u64>().ok()) else { continue };
         let path = dir.join(&entry.name);
         if entry.is_dir {
-            return Err(StorageError::corrupt(
-                &path,
-                None,
-                "this is a directory, not a file: move it away and restore the file from a backup",
-            ));
+            let why = "this is a directory, not a file: move it away and restore the file from a backup";
+            return Err(StorageError::corrupt(&path, None, why));
         }
         files.push((number, path, entry.size_bytes));
     }
@@ -176,11 +173,12 @@ pub(super) async fn open<D: Disk>(disk: &D, dir: &Path, config: &JournalConfig) 
         plain.push((disk.open(&path, OpenMode::ReadWrite).await?, size - size % disk.alignment() as u64));
     }
     if plain.is_empty() {
-        plain.push((files.create(disk, dir, poison).await?, 0));
+        plain.push((create(disk, &file_path(dir, files.next_number), config).await?, 0));
+        files.next_number += 1;
         stats.files_created += 1;
     }
     if plain[0].1 == 0 {
-        plain[0].1 = write_zeros(disk, &RefCell::new(None), &plain[0].0, 0, files.file_bytes, poison).await?;
+        plain[0].1 = write_zeros(disk, &RefCell::new(None), &plain[0].0, config).await?;
     }
     let front_bytes = plain[0].1;
     let mut costs = Costs::default();
@@ -201,10 +199,7 @@ pub(super) async fn open<D: Disk>(disk: &D, dir: &Path, config: &JournalConfig) 
     // With these fields replay detects the loss of the first file from the first frame on.
     (files.front, files.front_bytes) = (front, front_bytes);
     let state = JournalState { front, front_bytes, ..state };
-    match state_file.write(disk, STATE_VERSION, &state.encode()).await {
-        Err(error) if error.is_disk_full() => {}
-        written => written.inspect_err(|e| poison.set(e))?,
-    }
+    fine_if_full(state_file.write(disk, STATE_VERSION, &state.encode()).await).inspect_err(|e| poison.set(e))?;
     Ok(Opened { identity: Identity { journal, generation }, state_file, files, mode, stats, costs })
 }
 
@@ -215,42 +210,26 @@ pub(super) fn journal_id(dir: &Path) -> u64 {
     u64::from_str_radix(&name, 16).ok().filter(|_| name.len() == 16).unwrap_or_else(hashed)
 }
 
-/// Writes the next step of zeros at `from` and flushes it. Returns the position after the zeros.
-async fn write_zeros<D: Disk>(
-    disk: &D,
-    zeros: &RefCell<Option<Rc<D::Buffer>>>,
-    file: &D::File,
-    from: u64,
-    file_bytes: u64,
-    poison: &Poison,
-) -> StorageResult<u64> {
-    let to = write_step(disk, zeros, file, from, file_bytes, poison).await?;
-    poison.guard(file.sync().await)?;
+/// Keeps the buffer of zeros between the steps of a file; the last step frees it.
+pub(super) type Zeros<D> = RefCell<Option<Rc<<D as Disk>::Buffer>>>;
+
+/// Writes the first step of zeros and flushes it. Returns the position after the zeros.
+async fn write_zeros<D: Disk>(disk: &D, zeros: &Zeros<D>, file: &D::File, config: &JournalConfig) -> StorageResult<u64> {
+    let to = write_step(disk, zeros, file, 0, config).await?;
+    config.poison.guard(file.sync().await)?;
     Ok(to)
 }
 
 /// Writes the next step of zeros at `from`. Returns the position after the zeros.
-///
-/// `zeros` keeps the buffer between steps; the last step of a file frees it.
-async fn write_step<D: Disk>(
-    disk: &D,
-    zeros: &RefCell<Option<Rc<D::Buffer>>>,
-    file: &D::File,
-    from: u64,
-    file_bytes: u64,
-    poison: &Poison,
-) -> StorageResult<u64> {
-    let len = STEP_BYTES.min(file_bytes - from) as usize;
+async fn write_step<D: Disk>(disk: &D, zeros: &Zeros<D>, file: &D::File, from: u64, config: &JournalConfig) -> StorageResult<u64> {
+    let len = STEP_BYTES.min(config.file_bytes - from) as usize;
     let kept = zeros.borrow_mut().take().filter(|buffer| buffer.len() == len);
     let buffer = kept.unwrap_or_else(|| Rc::new(disk.buffer(len)));
-    if from + (len as u64) < file_bytes {
+    if from + (len as u64) < config.file_bytes {
         *zeros.borrow_mut() = Some(Rc::clone(&buffer));
     }
-    match file.write_at(buffer, from).await {
-        // No frame uses this range yet, so a full disk does not poison the journal.
-        Err(e) if e.is_disk_full() => return Err(StorageError::Io(e)),
-        other => poison.guard(other)?,
-    }
+    // No frame uses this range yet, so a full disk does not poison the journal.
+    config.poison.guard_unless_full(file.write_at(buffer, from).await)?;
     Ok(from + len as u64)
 }
 
@@ -266,13 +245,6 @@ impl<D: Disk> JournalFile<D> {
 }
 
 impl<D: Disk> Files<D> {
-    /// Creates the next file and reserves its space. Removes the file again if the disk is full.
-    async fn create(&mut self, disk: &D, dir: &Path, poison: &Poison) -> StorageResult<D::File> {
-        let number = self.next_number;
-        self.next_number += 1;
-        create(disk, &file_path(dir, number), self.file_bytes, poison).await
-    }
-
     /// Existing files and those that may be created.
     pub(super) fn countable(&self) -> u64 {
         self.total + self.claimed
@@ -368,11 +340,12 @@ impl<D: Disk> Drop for Files<D> {
     }
 }
 
-async fn create<D: Disk>(disk: &D, path: &Path, file_bytes: u64, poison: &Poison) -> StorageResult<D::File> {
+/// Creates a file and reserves its space. Removes the file again if the disk is full.
+async fn create<D: Disk>(disk: &D, path: &Path, config: &JournalConfig) -> StorageResult<D::File> {
     let file = disk.open(path, OpenMode::CreateNew).await?;
-    if let Err(e) = file.allocate(0, file_bytes).await {
+    if let Err(e) = file.allocate(0, config.file_bytes).await {
         drop(file);
-        poison.guard(disk.remove_file(path).await)?;
+        config.poison.guard(disk.remove_file(path).await)?;
         return Err(StorageError::Io(e));
     }
     Ok(file)
@@ -408,7 +381,7 @@ impl<D: Disk> Inner<D> {
                 }
                 let space = &state.frames.space;
                 let completed = state.marks.completed();
-                let job = state.files.next_job(space.head_slot(), space.head_first(), space.head_is_half_full(), completed);
+                let job = state.files.next_job(space.head_slot, space.head_first, space.head_is_half_full(), completed);
                 state.frames.space.set_files_now(state.files.countable());
                 job.map(Some)
             });
@@ -486,7 +459,7 @@ impl<D: Disk> Inner<D> {
         let state = self.state.borrow();
         let reached = if planted!(ReachedAhead) { state.frames.newest() } else { state.marks.completed() };
         let Identity { journal, generation } = self.identity;
-        let (released, table) = (state.frames.space.released(), state.table);
+        let (released, table) = (state.frames.space.released, state.table);
         let (front, front_bytes) = if reached == 0 { (state.files.front, state.files.front_bytes) } else { (0, 0) };
         JournalState { journal, generation, released, reached, base: self.config.base_table, table, front, front_bytes }
     }
@@ -499,28 +472,22 @@ impl<D: Disk> Inner<D> {
             let files = &mut self.state.borrow_mut().files;
             (files.reached, files.table, files.quiet) = (now.reached, now.table, false);
         }
-        match state_file.write(&self.disk, STATE_VERSION, &now.encode()).await {
-            // Without the mark replay only misses damage to these frames.
-            Err(e) if e.is_disk_full() => Ok(()),
-            other => other,
-        }
+        // Without the mark replay only misses damage to these frames.
+        fine_if_full(state_file.write(&self.disk, STATE_VERSION, &now.encode()).await)
     }
 
     /// Records the released mark when the writer ends: the next start does not read released frames, so damage to them has no effect.
     async fn mark_released(&self, state_file: &mut SnapshotFile) -> StorageResult<()> {
         let state = JournalState { front: 0, front_bytes: 0, ..self.state_now() };
-        match state_file.write(&self.disk, STATE_VERSION, &state.encode()).await {
-            // Without the mark the next start reads more frames.
-            Err(e) if e.is_disk_full() => Ok(()),
-            other => other,
-        }
+        // Without the mark the next start reads more frames.
+        fine_if_full(state_file.write(&self.disk, STATE_VERSION, &state.encode()).await)
     }
 
     async fn extend(&self, file: &JournalFile<D>, steps: usize) -> StorageResult<()> {
         let mut to = file.prewritten.get();
         for _ in 0..steps {
             if to < self.config.file_bytes {
-                to = write_step(&self.disk, &self.zeros, &file.plain, to, self.config.file_bytes, &self.config.poison).await?;
+                to = write_step(&self.disk, &self.zeros, &file.plain, to, &self.config).await?;
             }
         }
         self.config.poison.guard(file.plain.sync().await)?;
@@ -531,8 +498,8 @@ impl<D: Disk> Inner<D> {
     async fn add_file(&self, number: u64) -> StorageResult<()> {
         let poison = &self.config.poison;
         let path = file_path(&self.dir, number);
-        let plain = create(&self.disk, &path, self.config.file_bytes, poison).await?;
-        let prewritten = match write_zeros(&self.disk, &self.zeros, &plain, 0, self.config.file_bytes, poison).await {
+        let plain = create(&self.disk, &path, &self.config).await?;
+        let prewritten = match write_zeros(&self.disk, &self.zeros, &plain, &self.config).await {
             Err(e) if e.is_disk_full() => {
                 poison.guard(self.disk.remove_file(&path).await)?;
                 return Err(e);

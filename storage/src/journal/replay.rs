@@ -29,10 +29,8 @@ const STEP_OVER_BYTES_MIN: u32 = 256 * 1024;
 /// After the stop position, later frames are searched at least this far, whatever is there: two frames of the greatest size.
 const SEARCH_BYTES_MIN: u64 = 2 * JOURNAL_FRAME_BYTES_MAX as u64;
 
-/// Takes an entry and its data. Keeping some of the data keeps up to 4 MiB around it in memory.
-type Visit<'a> = &'a mut dyn FnMut(EntryHeader, &Bytes) -> StorageResult<()>;
-/// The same with the frame in which the entry ends.
-type VisitInFrame<'a> = &'a mut dyn FnMut(FrameId, EntryHeader, &Bytes) -> StorageResult<()>;
+/// Takes an entry, the frame in which it ends, and its data. Keeping some of the data keeps up to 4 MiB around it in memory.
+type Visit<'a> = &'a mut dyn FnMut(FrameId, EntryHeader, &Bytes) -> StorageResult<()>;
 
 /// Reads the frames of the last generation in `dir`, in order, and passes each whole entry to `visit`. Stops at the first bad or missing
 /// frame; the report states why.
@@ -41,30 +39,7 @@ type VisitInFrame<'a> = &'a mut dyn FnMut(FrameId, EntryHeader, &Bytes) -> Stora
 /// generation up to which the checkpoint tables have everything (0 if unknown). An error of `visit` ends the replay and is returned.
 /// Changes nothing on the disk. A directory that does not exist or was never opened as a journal is reported as empty.
 pub async fn replay<D: Disk>(disk: &D, dir: &Path, needless: &dyn Fn(u64) -> u64, visit: Visit<'_>) -> StorageResult<ReplayReport> {
-    replay_with_frames(disk, dir, needless, &mut |_, header, data| visit(header, data)).await
-}
-
-/// As [`replay`], for a visitor that needs the frame of each entry.
-pub async fn replay_with_frames<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    needless: &dyn Fn(u64) -> u64,
-    visit: VisitInFrame<'_>,
-) -> StorageResult<ReplayReport> {
-    let mut report = ReplayReport {
-        generation: 0,
-        base_table: 0,
-        newest_table: 0,
-        released: Ticket(0),
-        frames: 0,
-        entries: 0,
-        data_bytes: 0,
-        first: Ticket(0),
-        last: Ticket(0),
-        end: ReplayEnd::Empty,
-        lost_end: None,
-        has_memory: false,
-    };
+    let mut report = ReplayReport::default();
     let found = match recycle::list(disk, dir).await {
         Err(StorageError::Io(e)) if e.is_not_found() => return Ok(report),
         other => other?,
@@ -114,7 +89,7 @@ pub async fn replay_with_frames<D: Disk>(
     };
     match reading.read(files).await {
         // The tables may release the first frames of an entry but not its last one. Then everything is read, to get the whole entry.
-        Err(_) if split.get() => Box::pin(replay_with_frames(disk, dir, &|_| 0, visit)).await,
+        Err(_) if split.get() => Box::pin(replay(disk, dir, &|_| 0, visit)).await,
         read => read,
     }
 }
@@ -127,7 +102,7 @@ struct Replay<'a> {
     /// Frames up to here were durable, according to the journal's state.
     reached: u64,
     report: ReplayReport,
-    visit: VisitInFrame<'a>,
+    visit: Visit<'a>,
     /// An entry with some fragments still missing: its header, total length and data so far.
     entry: Option<(EntryHeader, u32, Vec<u8>)>,
     /// Previous size of the file with frame 1, if that file is missing or shorter.
@@ -460,24 +435,27 @@ impl<D: Disk> FrameFile<D> {
 
     /// The valid frame of the last generation at `position`.
     async fn frame_at(&mut self, position: u64) -> StorageResult<Option<(FrameHeader, Bytes)>> {
-        let head = self.bytes.bytes(position, FRAME_HEADER_BYTES).await?;
-        let Some(header) = head.and_then(|head| frame::peek(&head)).filter(|h| self.is_last_generation(h)) else {
-            return Ok(None);
-        };
-        let bytes = self.bytes.bytes(position, header.len as usize).await?;
-        let found = bytes.and_then(|bytes| frame::check(&bytes).map(|header| (header, bytes)));
+        let found = self.checked_frame(position, Self::is_last_generation).await?;
         self.had = self.had.max(found.as_ref().map_or(0, |(header, _)| u64::from(header.file_units) * FILE_UNIT));
         Ok(found)
     }
 
     /// The valid frame of this journal at `position`, and whether it is of the last generation.
     async fn any_frame_at(&mut self, position: u64) -> StorageResult<Option<(FrameHeader, bool)>> {
+        let found = self.checked_frame(position, |file, header| header.journal == file.state.journal).await?;
+        Ok(found.map(|(header, _)| (header, self.is_last_generation(&header))))
+    }
+
+    /// Reads and checks the frame at `position`, if its header is wanted.
+    async fn checked_frame(
+        &mut self,
+        position: u64,
+        wants: fn(&Self, &FrameHeader) -> bool,
+    ) -> StorageResult<Option<(FrameHeader, Bytes)>> {
         let head = self.bytes.bytes(position, FRAME_HEADER_BYTES).await?;
-        let Some(header) = head.and_then(|head| frame::peek(&head)).filter(|h| h.journal == self.state.journal) else {
-            return Ok(None);
-        };
+        let Some(header) = head.and_then(|head| frame::peek(&head)).filter(|header| wants(self, header)) else { return Ok(None) };
         let bytes = self.bytes.bytes(position, header.len as usize).await?;
-        Ok(bytes.and_then(|bytes| frame::check(&bytes)).map(|header| (header, self.is_last_generation(&header))))
+        Ok(bytes.and_then(|bytes| frame::check(&bytes).map(|header| (header, bytes))))
     }
 
     fn is_last_generation(&self, header: &FrameHeader) -> bool {

@@ -35,6 +35,7 @@ impl Signal {
     }
 
     fn wake_all(&self) {
+        // Taken out first: a waker may run code that waits again.
         let mut woken = std::mem::take(&mut *self.wakers.borrow_mut());
         for waker in woken.drain(..) {
             waker.wake();

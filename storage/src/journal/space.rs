@@ -24,23 +24,23 @@ pub(super) struct FramePosition {
 }
 
 /// The bookkeeping. See the module documentation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Space {
     alignment: usize,
     file_bytes: u64,
     files_max: u64,
     /// Files that exist or may be created for the next push; at most `files_max`.
     files_now: u64,
-    frame_bytes_max: usize,
+    pub(super) frame_bytes_max: usize,
     /// Oldest slot alive.
     oldest_slot: u64,
-    head_slot: u64,
+    pub(super) head_slot: u64,
     /// Position of the next frame in the head slot.
     head_position: u64,
-    /// The first frame of the head slot.
-    head_first: u64,
-    last_sequence: u64,
-    released: u64,
+    /// The first frame of the head slot; it may not exist yet.
+    pub(super) head_first: u64,
+    pub(super) last_sequence: u64,
+    pub(super) released: u64,
     /// Last sequence of each live slot before the head slot.
     slot_ends: VecDeque<u64>,
     /// A frame's sequence and the position after it, once per step; for `bytes_used`.
@@ -50,22 +50,7 @@ pub(super) struct Space {
 
 impl Space {
     pub(super) fn new(alignment: usize, file_bytes: u64, files_max: u64, frame_bytes_max: usize) -> Space {
-        Space {
-            alignment,
-            file_bytes,
-            files_max,
-            files_now: files_max,
-            frame_bytes_max,
-            oldest_slot: 0,
-            head_slot: 0,
-            head_position: 0,
-            head_first: 1,
-            last_sequence: 0,
-            released: 0,
-            slot_ends: VecDeque::new(),
-            marks: VecDeque::new(),
-            released_position: 0,
-        }
+        Space { alignment, file_bytes, files_max, files_now: files_max, frame_bytes_max, head_first: 1, ..Space::default() }
     }
 
     /// Largest entry the journal can ever take, in bytes of data.
@@ -182,27 +167,6 @@ impl Space {
         self.files_max * self.file_bytes
     }
 
-    pub(super) fn released(&self) -> u64 {
-        self.released
-    }
-
-    pub(super) fn frame_bytes_max(&self) -> usize {
-        self.frame_bytes_max
-    }
-
-    pub(super) fn last_sequence(&self) -> u64 {
-        self.last_sequence
-    }
-
-    pub(super) fn head_slot(&self) -> u64 {
-        self.head_slot
-    }
-
-    /// The first frame of the head slot; it may not exist yet.
-    pub(super) fn head_first(&self) -> u64 {
-        self.head_first
-    }
-
     /// Whether the head slot is more than half full, so that the next file should be prepared.
     pub(super) fn head_is_half_full(&self) -> bool {
         self.head_position * 2 > self.file_bytes
@@ -221,7 +185,7 @@ mod tests {
 
     fn put(space: &mut Space, len: usize) -> Option<FramePosition> {
         let place = space.place(len)?;
-        let next = space.last_sequence() + 1;
+        let next = space.last_sequence + 1;
         space.advance(next, len);
         Some(place)
     }

@@ -11,7 +11,6 @@ const STATE_NAME: &str = "journal";
 pub(crate) const STATE_KIND: SnapshotKind = *b"JRNL";
 /// Version of the file. It is also the oldest version that a release wrote.
 pub(super) const STATE_VERSION: u32 = 4;
-const STATE_BYTES: usize = 64;
 
 /// The content of the snapshot file `journal`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,32 +31,15 @@ pub(super) struct JournalState {
 }
 
 impl JournalState {
-    pub(super) fn encode(&self) -> [u8; STATE_BYTES] {
-        let mut out = [0; STATE_BYTES];
-        out[0..8].copy_from_slice(&self.journal.to_le_bytes());
-        out[8..16].copy_from_slice(&self.generation.to_le_bytes());
-        out[16..24].copy_from_slice(&self.released.to_le_bytes());
-        out[24..32].copy_from_slice(&self.reached.to_le_bytes());
-        out[32..40].copy_from_slice(&self.base.to_le_bytes());
-        out[40..48].copy_from_slice(&self.table.to_le_bytes());
-        out[48..56].copy_from_slice(&self.front.to_le_bytes());
-        out[56..64].copy_from_slice(&self.front_bytes.to_le_bytes());
-        out
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let JournalState { journal, generation, released, reached, base, table, front, front_bytes } = *self;
+        [journal, generation, released, reached, base, table, front, front_bytes].map(u64::to_le_bytes).concat()
     }
 
     fn decode(bytes: &[u8]) -> Option<JournalState> {
         let (numbers, []) = bytes.as_chunks::<8>() else { return None };
-        let [journal, generation, released, reached, base, table, front, front_bytes] = *numbers else { return None };
-        Some(JournalState {
-            journal: u64::from_le_bytes(journal),
-            generation: u64::from_le_bytes(generation),
-            released: u64::from_le_bytes(released),
-            reached: u64::from_le_bytes(reached),
-            base: u64::from_le_bytes(base),
-            table: u64::from_le_bytes(table),
-            front: u64::from_le_bytes(front),
-            front_bytes: u64::from_le_bytes(front_bytes),
-        })
+        let [journal, generation, released, reached, base, table, front, front_bytes] = numbers.as_array()?.map(u64::from_le_bytes);
+        Some(JournalState { journal, generation, released, reached, base, table, front, front_bytes })
     }
 
     /// Reads the state of the journal in `dir`. The flag is set if one of the two copies is damaged: this may then be the older one.

@@ -185,9 +185,10 @@ pub struct FrameCost {
 }
 
 /// Where a replay ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ReplayEnd {
     /// There is no frame of the last generation.
+    #[default]
     Empty,
     /// No frame of the generation follows the last one: a clean end, or a frame that never reached the disk.
     End,
@@ -233,7 +234,7 @@ impl std::fmt::Display for Proof {
 }
 
 /// The result of a replay.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplayReport {
     /// The generation that was read.
     pub generation: u64,

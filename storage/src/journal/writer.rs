@@ -36,7 +36,6 @@ pub(super) async fn run<D: Disk>(inner: &Inner<D>, on_complete: impl FnMut(Ticke
     let Some(mut state_file) = state_file else {
         return Err(StorageError::Closed);
     };
-    inner.state.borrow_mut().running = true;
     let _end = End(inner);
     let on_complete = RefCell::new(on_complete);
     let workers = (0..inner.config.in_flight_max).map(|_| inner.work_on_frames(&on_complete));
@@ -81,10 +80,8 @@ struct End<'a, D: Disk>(&'a Inner<D>);
 
 impl<D: Disk> Drop for End<'_, D> {
     fn drop(&mut self) {
-        let state = &mut *self.0.state.borrow_mut();
-        state.ended = true;
-        state.running = false;
-        self.0.wake_callers();
+        self.0.state.borrow_mut().ended = true;
+        self.0.progress.notify();
         self.0.wake_writer();
     }
 }
@@ -147,7 +144,7 @@ impl<D: Disk> Inner<D> {
             let Some(Taken { frame, buffer, durable_by }) = next.await? else {
                 return Ok(());
             };
-            self.report_progress();
+            self.progress.notify();
             let mut cost = self.write_frame(&frame, buffer, durable_by, &mut lent).await?;
             // Another task's device error ends acknowledgements too.
             self.config.poison.check()?;
@@ -384,7 +381,7 @@ impl<D: Disk> Inner<D> {
             hook(Ticket(ticket));
         }
         if completed.is_some() || written.is_some() {
-            self.report_progress();
+            self.progress.notify();
         }
         self.work.notify();
         let state = self.state.borrow();

@@ -41,13 +41,7 @@ pub(crate) async fn write_due<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) 
         let Some((file, all)) = due.and_then(|all| Some((AbortedFile::of(&all)?, all))) else { return Ok(()) };
         let (path, mut content) = (log.path(&name::aborted_file(file.last_offset)), Vec::new());
         encode_list(&all, &mut content);
-        match store.disk.write_file_unsynced(&path, &seal_envelope(KIND, VERSION, file.last_offset.get() as u64, &content)).await {
-            Err(error) if error.is_disk_full() => {
-                store.poison.guard(store.disk.remove_file(&path).await)?;
-                return Err(error.into());
-            }
-            written => store.poison.guard(written)?,
-        }
+        store.write_whole_file(&path, &seal_envelope(KIND, VERSION, file.last_offset.get() as u64, &content)).await?;
         if let Some(transactions) = log.state.borrow_mut().producers.transactions_mut() {
             transactions.aborted.filed(&all);
         }

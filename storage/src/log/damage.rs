@@ -15,9 +15,12 @@ pub(crate) struct Damage {
     known: RefCell<BTreeSet<(TopicPartition, Offset, u32)>>,
     /// Open logs of which something could not be read.
     logs: RefCell<BTreeSet<TopicPartition>>,
-    blocks: Cell<u64>,
-    checked_bytes: Cell<u64>,
-    sidecars_rebuilt: Cell<u64>,
+    /// Damaged blocks.
+    pub(crate) blocks: Cell<u64>,
+    /// Bytes that were read and compared with their checksums.
+    pub(crate) checked_bytes: Cell<u64>,
+    /// Sidecars of checksums that could not be used and were rebuilt.
+    pub(crate) sidecars_rebuilt: Cell<u64>,
 }
 
 impl Damage {
@@ -45,31 +48,6 @@ impl Damage {
     /// The logs with damage.
     pub(crate) fn logs(&self) -> BTreeSet<TopicPartition> {
         self.logs.borrow().clone()
-    }
-
-    /// Bytes were read and compared with their checksums.
-    pub(crate) fn note_checked(&self, bytes: u64) {
-        self.checked_bytes.set(self.checked_bytes.get() + bytes);
-    }
-
-    /// A sidecar of checksums could not be used and was rebuilt.
-    pub(crate) fn note_sidecar_rebuilt(&self) {
-        self.sidecars_rebuilt.set(self.sidecars_rebuilt.get() + 1);
-    }
-
-    /// Damaged blocks.
-    pub(crate) fn blocks(&self) -> u64 {
-        self.blocks.get()
-    }
-
-    /// Bytes that were compared with their checksums.
-    pub(crate) fn checked_bytes(&self) -> u64 {
-        self.checked_bytes.get()
-    }
-
-    /// Sidecars that were rebuilt.
-    pub(crate) fn sidecars_rebuilt(&self) -> u64 {
-        self.sidecars_rebuilt.get()
     }
 }
 

@@ -14,7 +14,8 @@ pub(crate) struct OpenFiles<D: Disk> {
     files: RefCell<FileCache<D>>,
     indexes: RefCell<IndexCache>,
     buffers: RefCell<Buffers<D>>,
-    send_supported: Cell<bool>,
+    /// Segments are sent with `sendfile`. Once the disk has turned out to lack it, reads go through memory.
+    pub(crate) send_supported: Cell<bool>,
 }
 
 impl<D: Disk> OpenFiles<D> {
@@ -41,16 +42,6 @@ impl<D: Disk> OpenFiles<D> {
     /// Buffers for large writes to segments. Not to be held across an await.
     pub(crate) fn buffers(&self) -> RefMut<'_, Buffers<D>> {
         self.buffers.borrow_mut()
-    }
-
-    /// Segments are sent with `sendfile`.
-    pub(crate) fn send_supported(&self) -> bool {
-        self.send_supported.get()
-    }
-
-    /// The disk has no `sendfile`: reads go through memory from now on.
-    pub(crate) fn send_unsupported(&self) {
-        self.send_supported.set(false);
     }
 
     /// A segment is no part of its log any more.

@@ -56,14 +56,17 @@ pub(crate) struct ShardLogs<D: Disk> {
     logs: RefCell<Rc<BTreeMap<TopicPartition, Log<D>>>>,
     /// Logs that the checkpoint does not cover.
     dirty: RefCell<BTreeSet<TopicPartition>>,
-    work: Notify,
+    /// What the background tasks wait on.
+    pub(crate) work: Notify,
     /// Memory or journal may have been freed.
     freed: Notify,
     waiting_appends: Cell<usize>,
     /// Since the last checkpoint began, a log has changed in another way than by an append to its active segment.
     pub(crate) has_other_changes: Cell<bool>,
-    refused_appends: Cell<u64>,
-    segment_bytes_written: Cell<u64>,
+    /// Appends refused because the journal or the tail budget was full.
+    pub(crate) refused_appends: Cell<u64>,
+    /// Bytes written to segments so far, padding included.
+    pub(crate) segment_bytes_written: Cell<u64>,
     closing: Cell<bool>,
 }
 
@@ -179,11 +182,6 @@ impl<D: Disk> ShardLogs<D> {
         self.work.notify();
     }
 
-    /// What the background tasks wait on.
-    pub(crate) fn work(&self) -> &Notify {
-        &self.work
-    }
-
     /// Memory or journal was freed: appends may try again.
     pub(crate) fn wake_appends(&self) {
         self.freed.notify();
@@ -230,26 +228,11 @@ impl<D: Disk> ShardLogs<D> {
         }
     }
 
-    /// Bytes were written to segments, padding included.
-    pub(crate) fn note_segment_write(&self, bytes: u64) {
-        self.segment_bytes_written.set(self.segment_bytes_written.get() + bytes);
-    }
-
-    /// Bytes written to segments so far, padding included.
-    pub(crate) fn segment_bytes_written(&self) -> u64 {
-        self.segment_bytes_written.get()
-    }
-
     /// Counts a refused append and pushes the flusher.
     pub(crate) fn note_backpressure(&self) {
         self.refused_appends.set(self.refused_appends.get() + 1);
         self.bulk.hasten();
         self.work.notify();
-    }
-
-    /// Appends refused because the journal or the tail budget was full.
-    pub(crate) fn refused_appends(&self) -> u64 {
-        self.refused_appends.get()
     }
 
     /// Appends wait for memory or journal.
@@ -261,7 +244,7 @@ impl<D: Disk> ShardLogs<D> {
     pub(crate) async fn refresh_space(&self) {
         let usage = || Usage {
             unflushed: self.memory.unflushed(),
-            written: self.segment_bytes_written(),
+            written: self.segment_bytes_written.get(),
             waited_for: self.has_waiting_appends(),
             all_written: self.dirty.borrow().is_empty(),
         };
@@ -271,6 +254,16 @@ impl<D: Disk> ShardLogs<D> {
     /// An error of a full disk when there is no room for `bytes` more: see [`SpaceGuard::check_for`].
     pub(crate) async fn check_space_for(&self, dir: &Path, bytes: u64) -> Result<(), StorageError> {
         self.space.check_for(&self.disk, &self.config, dir, bytes).await
+    }
+
+    /// Writes a small file that the next checkpoint will name; durable with the next sync of the file system. On a full disk no part of it
+    /// is left.
+    pub(crate) async fn write_whole_file(&self, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+        let written = self.disk.write_file_unsynced(path, bytes).await;
+        if written.as_ref().is_err_and(|error| error.is_disk_full()) {
+            self.poison.guard(self.disk.remove_file(path).await)?;
+        }
+        self.poison.guard_unless_full(written)
     }
 
     /// What the journal must have room for before a batch of `bytes` is taken: the batch, the image of a block before it, their headers,

@@ -122,7 +122,7 @@ pub(crate) async fn read_checked<D: Disk>(
 /// Blocks that have left the page cache since they were checked are checked again, those besides that a reader in sequence has read ahead
 /// soon: the disk may return something else. One question to the kernel where all are there.
 async fn forget_evicted<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, from: u32, to: u32) -> Result<(), StorageError> {
-    if !store.open.send_supported() {
+    if !store.open.send_supported.get() {
         return Ok(());
     }
     // Blocks, and how far each was checked.
@@ -184,12 +184,12 @@ async fn found<D: Disk>(
     let (Some((first, _)), Some((last, _))) = (blocks.first(), blocks.last()) else { return Ok(Some(Vec::new())) };
     let from = first * SUM_BLOCK_BYTES;
     let begun = scan::generation(log, base);
-    let file = if store.open.send_supported() { reader::send_file(store, log, base).await? } else { None };
+    let file = if store.open.send_supported.get() { reader::send_file(store, log, base).await? } else { None };
     let (sums, bytes) = match file {
         Some(file) => {
             store.disk.block_sums(file.held(), &log.path(&name::log_file(base)), u64::from(from)..u64::from(end), SUM_BLOCK_BYTES).await?
         }
-        None if store.open.send_supported() || scan::generation(log, base) != begun => return Ok(None),
+        None if store.open.send_supported.get() || scan::generation(log, base) != begun => return Ok(None),
         None => {
             let bytes = segment_file(store, log, base).await?.read_at(u64::from(from), (end - from) as usize).await?;
             (bytes.chunks(SUM_BLOCK_BYTES as usize).map(|block| extend_sum(0, block)).collect(), bytes.len() as u64)
@@ -202,7 +202,7 @@ async fn found<D: Disk>(
             format!("the file ends before position {end}"),
         ));
     }
-    store.damage.note_checked(bytes);
+    store.damage.checked_bytes.update(|before| before + bytes);
     Ok(Some(sums))
 }
 
@@ -259,21 +259,23 @@ async fn load_wanted<D: Disk>(
     wanted: Wanted,
 ) -> Result<Option<(SegmentSums, u32)>, StorageError> {
     let path = log.path(&name::sums_file(base));
+    let rebuilt = || {
+        store.damage.sidecars_rebuilt.update(|count| count + 1);
+        Sidecar::default()
+    };
     let Sidecar { sums: mut head, resume, .. } = match store.disk.read_file(&path, SUMS_FILE_BYTES_MAX).await {
         Ok(None) => Sidecar::default(),
         Ok(Some(file)) => match decode_signed(base, log.tp, &file) {
             Ok(sidecar) => reach(sidecar, wanted).map_err(|why| StorageError::corrupt(&log.path(&name::log_file(base)), None, why))?,
             Err(why) => {
                 tracing::warn!(file = %path.display(), why, "cannot use the checksum file, rebuilding it from the log");
-                store.damage.note_sidecar_rebuilt();
-                Sidecar::default()
+                rebuilt()
             }
         },
         // Like one that is missing: what it would say is in the data, as far as the batches' own checksums go.
         Err(error) => {
             tracing::warn!(%error, "cannot use the checksum file, rebuilding it from the log");
-            store.damage.note_sidecar_rebuilt();
-            Sidecar::default()
+            rebuilt()
         }
     };
     let saved = head.end();

@@ -397,7 +397,7 @@ async fn replay_journal<D: Disk>(
         sorted.take(&header, data, entry, coverage.is_void(id, frame, entry), report);
         Ok(())
     };
-    let replayed = journal::replay_with_frames(disk, &dir.journal(id), &|generation| coverage.needless(id, generation), &mut visit).await?;
+    let replayed = journal::replay(disk, &dir.journal(id), &|generation| coverage.needless(id, generation), &mut visit).await?;
     coverage.check(dir, id, &replayed)?;
     if let Some(why) = replayed.lost_end_text().filter(|_| !coverage.is_drained(id, replayed.generation)) {
         report.lost_journal_end = true;

@@ -206,7 +206,7 @@ pub(super) async fn journal(
         }
         Ok(())
     };
-    let replayed = journal::replay_with_frames(disk, path, &needless, &mut take).await;
+    let replayed = journal::replay(disk, path, &needless, &mut take).await;
     let report = match replayed {
         Err(StorageError::Closed) => return None,
         Err(error) => {

@@ -5,12 +5,14 @@
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coreline_storage::config::Bypass;
 use coreline_storage::data_dir::{DataDir, JournalId, Meta};
+use coreline_storage::disks::Volume;
 use coreline_storage::io::sim::{CrashMode, Fault, SimDisk};
-use coreline_storage::io::{Disk, IoOp, Poison};
+use coreline_storage::io::{IoOp, Poison};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{
     AppendContext, AppendError, AppendOrigin, Appended, Claims, Log, LogConfig, ReadError, StorageError, Store, StoreConfig, begin_empty,
@@ -560,7 +562,8 @@ fn stores_of_one_directory_leave_the_reserve_alone_together() {
             disk.set_capacity(Some(capacity));
             let claims = Claims::default();
             let open = async |journal: u64| {
-                Store::open_sharing(disk.clone(), &dir(), JournalId(journal), config.clone(), Poison::new(), claims.clone()).await.unwrap()
+                let volume = Arc::new(Volume::new(dir(), Poison::new(), claims.clone()));
+                Store::open_on(disk.clone(), volume, JournalId(journal), config.clone()).await.unwrap()
             };
             let (one, other) = (open(1).await, open(2).await);
             let filling = async {

@@ -175,7 +175,7 @@ async fn compact<D: Disk>(
                 report.records_dropped += dropped;
                 io.spend(bytes.len()).await?;
                 store.check_space_for(&log.dir, bytes.len() as u64).await?;
-                cleaner.stats.update(|stats| stats.compaction_bytes_written += bytes.len() as u64);
+                cleaner.stats.borrow_mut().compaction_bytes_written += bytes.len() as u64;
                 new.push(store, log, swap_file.next_generation(), &bytes, &batches).await?;
             }
         }
@@ -196,10 +196,10 @@ async fn compact<D: Disk>(
         if !swap::exchange(cleaner, log, &mut swap_file, &replaced, std::mem::take(&mut new_segments), seen_to).await? {
             return Err(Ended::Gone);
         }
-        cleaner.stats.update(|stats| stats.records_compacted += std::mem::take(&mut dropped_now));
+        cleaner.stats.borrow_mut().records_compacted += std::mem::take(&mut dropped_now);
         replaced.clear();
     }
-    cleaner.stats.update(|stats| stats.compactions += 1);
+    cleaner.stats.borrow_mut().compactions += 1;
     Ok(Some(report))
 }
 
@@ -224,7 +224,7 @@ async fn next_chunk<D: Disk>(source: &SegmentFacts, chunks: &mut Chunks, io: &mu
         }
         io.spend(range.len()).await?;
         let window = scan::read_range(&cleaner.logs, log, source.base_offset, range.start, range.end).await?.ok_or(Ended::Gone)?;
-        cleaner.stats.update(|stats| stats.compaction_bytes_read += window.len() as u64);
+        cleaner.stats.borrow_mut().compaction_bytes_read += window.len() as u64;
         chunks.add(&window);
     }
 }

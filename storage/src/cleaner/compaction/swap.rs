@@ -100,8 +100,8 @@ impl<D: Disk> NewSegment<D> {
         if self.file.is_none() {
             let path = log.path(&name::compacted_file(self.base_offset, generation));
             // One of an earlier try that ended early.
-            judged(store, store.disk.remove_file(&path).await)?;
-            self.file = Some(judged(store, store.disk.open(&path, OpenMode::CreateNew).await)?);
+            store.poison.guard_unless_full(store.disk.remove_file(&path).await)?;
+            self.file = Some(store.poison.guard_unless_full(store.disk.open(&path, OpenMode::CreateNew).await)?);
         }
         Ok(())
     }
@@ -110,7 +110,7 @@ impl<D: Disk> NewSegment<D> {
     pub(super) async fn finish_empty(&mut self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> Result<(), StorageError> {
         self.create(store, log, generation).await?;
         match &self.file {
-            Some(file) => judged(store, file.sync().await),
+            Some(file) => store.poison.guard_unless_full(file.sync().await),
             None => Ok(()),
         }
     }
@@ -124,9 +124,9 @@ impl<D: Disk> NewSegment<D> {
             self.write(store, self.pending.len()).await?;
         }
         if let Some(file) = &self.file {
-            judged(store, file.truncate(u64::from(self.size)).await)?;
+            store.poison.guard_unless_full(file.truncate(u64::from(self.size)).await)?;
             if !planted!(CompactedNotFlushed) {
-                judged(store, file.sync().await)?;
+                store.poison.guard_unless_full(file.sync().await)?;
             }
         }
         Ok(true)
@@ -136,7 +136,7 @@ impl<D: Disk> NewSegment<D> {
         let buffer = padded(&store.disk, &self.pending[..bytes]);
         let written = buffer.len() as u64;
         if let Some(file) = &self.file {
-            judged(store, file.write_at(buffer, self.written).await)?;
+            store.poison.guard_unless_full(file.write_at(buffer, self.written).await)?;
         }
         self.written += written;
         self.pending.drain(..bytes);
@@ -148,7 +148,7 @@ impl<D: Disk> NewSegment<D> {
     async fn write_sums(&self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> Result<(), StorageError> {
         let Some(sums) = self.sums.encode(self.base_offset, self.next_offset, self.size).filter(|_| self.size > 0) else { return Ok(()) };
         let path = log.path(&name::compacted_sums_file(self.base_offset, generation));
-        judged(store, store.disk.write_file(&path, &sign(sums, log.tp)).await)
+        store.poison.guard_unless_full(store.disk.write_file(&path, &sign(sums, log.tp)).await)
     }
 
     /// The segment as the log knows it from now on.
@@ -165,14 +165,6 @@ impl<D: Disk> NewSegment<D> {
             last_append_ms,
             ..Segment::on_disk(self.base_offset, self.next_offset, self.size, true)
         }
-    }
-}
-
-/// A full disk ends the pass or the cut and nothing else: no file that counts was touched. Any other failure is one of the device.
-pub(crate) fn judged<D: Disk, T>(store: &ShardLogs<D>, result: crate::io::IoResult<T>) -> Result<T, StorageError> {
-    match result {
-        Err(error) if error.is_disk_full() => Err(error.into()),
-        other => store.poison.guard(other),
     }
 }
 
@@ -263,7 +255,7 @@ pub(super) async fn exchange<D: Disk>(
         let state = log.state.borrow();
         let unchanged = |s: &SegmentFacts| state.segments.get(s.base_offset).is_some_and(|now| now.size == s.size);
         // A table that could not be written: recovery begins where the one before says, perhaps in a segment that is to be replaced.
-        let behind = cleaner.checkpoints.is_table_behind();
+        let behind = cleaner.checkpoints.table_behind.get();
         let wanted = log.config.borrow().cleanup_policy.compact;
         if state.closed || behind || !wanted || cleaner.stopped.get() || !sources.iter().all(unchanged) {
             return Ok(false);
@@ -286,7 +278,7 @@ pub(super) async fn exchange<D: Disk>(
     for segment in &new {
         segment.write_sums(store, log, swap_file.next_generation()).await?;
     }
-    judged(store, store.disk.sync_dir(&log.dir).await)?;
+    store.poison.guard_unless_full(store.disk.sync_dir(&log.dir).await)?;
     commit(store, &mut swap_file.file, &content).await?;
     let gate = log.begin_swap();
     let applied = apply(&store.disk, &log.dir, swap_file.file.sequence(), &content).await;

@@ -486,7 +486,7 @@ fn what_recovery_may_still_write_into_is_not_exchanged() {
             }
             log.wait_durable(log.log_end_offset()).await.unwrap();
             log.set_high_watermark(log.log_end_offset());
-            while !store.checkpoints().is_table_behind() {
+            while !store.checkpoints().table_behind.get() {
                 yield_now().await;
             }
             let settled = super::facts(log.inner()).iter().filter(|s| s.settled).count();

@@ -6,7 +6,6 @@ use std::path::Path;
 use coreline_wire::ids::Position;
 
 use crate::checkpoint::table::{CheckpointEntry, RecoveryPoint, SavedProducers};
-use crate::cleaner::compaction::swap::judged;
 use crate::error::StorageError;
 use crate::io::{Disk, DiskFile, IoResult, OpenMode, padded};
 use crate::log::index_loader::{self, IndexToSave};
@@ -62,7 +61,7 @@ pub(super) async fn shorten_sums<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
         };
         match encoded {
             Some(_) if blocks == 0 => return store.poison.guard(store.disk.remove_file(&path).await),
-            Some(bytes) => return judged(store, store.disk.write_file_unsynced(&path, &sign(bytes, log.tp)).await),
+            Some(bytes) => return store.poison.guard_unless_full(store.disk.write_file_unsynced(&path, &sign(bytes, log.tp)).await),
             None => {}
         }
     }
@@ -73,20 +72,20 @@ pub(super) async fn shorten_sums<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
 pub(super) async fn copy<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> Result<(), StorageError> {
     let path = log.path(&name::kept_file(point.segment_base));
     store.check_space_for(&log.dir, u64::from(point.position)).await?;
-    judged(store, store.disk.remove_file(&path).await)?;
-    let file = judged(store, store.disk.open(&path, OpenMode::CreateNew).await)?;
+    store.poison.guard_unless_full(store.disk.remove_file(&path).await)?;
+    let file = store.poison.guard_unless_full(store.disk.open(&path, OpenMode::CreateNew).await)?;
     let copied = async {
         for from in (0..point.position).step_by(COPY_BYTES as usize) {
             let to = point.position.min(from + COPY_BYTES);
             let bytes = scan::read_range(store, log, point.segment_base, from, to).await?.ok_or(StorageError::Closed)?;
-            judged(store, file.write_at(padded(&store.disk, &bytes), u64::from(from)).await)?;
+            store.poison.guard_unless_full(file.write_at(padded(&store.disk, &bytes), u64::from(from)).await)?;
         }
         Ok(())
     };
     let copied = copied.await;
     if copied.is_err() {
         file.will_be_removed();
-        judged(store, store.disk.remove_file(&path).await)?;
+        store.poison.guard_unless_full(store.disk.remove_file(&path).await)?;
     }
     copied
 }

@@ -89,7 +89,7 @@ impl<D: Disk> Cleaner<D> {
         flush_all(store, &logs, FlushMode::Checkpoint(newest), WriteSize::urgent(&store.config)).await?;
 
         let frame = FrameId { generation: store.journal.generation(), sequence: newest };
-        let mark = SavedCut { journal: self.checkpoints.journal_id().0, frame, unfinished: true };
+        let mark = SavedCut { journal: self.checkpoints.journal_id.0, frame, unfinished: true };
         let preparing = stream::iter(requests.iter().enumerate()).map(async |(index, request)| {
             store.give_way(index).await;
             prepare(store, &request.log, request.cut, mark).await

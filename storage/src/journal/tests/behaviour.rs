@@ -120,13 +120,12 @@ fn the_queue_in_memory_is_bounded_and_empties_itself() {
 }
 
 #[test]
-fn at_the_bound_pushes_wait_for_a_release_and_the_flusher_is_called_at_half() {
+fn at_the_bound_pushes_wait_for_a_release() {
     for mode in MODES {
         block_on(async {
             let disk = disk(6);
             let journal = open(&disk, Path::new(DIR), config(mode)).await;
             let pushed = Cell::new(0u64);
-            let pressed_at = Cell::new(0u64);
             let fill = async {
                 loop {
                     match journal.push(header(pushed.get()), &data(pushed.get(), 50_000)) {
@@ -139,15 +138,10 @@ fn at_the_bound_pushes_wait_for_a_release_and_the_flusher_is_called_at_half() {
                     }
                 }
             };
-            let watch = async {
-                journal.pressure().await.unwrap();
-                pressed_at.set(journal.usage().bytes_used);
-            };
             beside_writer(&journal, async {
-                zip(fill, watch).await;
+                fill.await;
                 let usage = journal.usage();
                 assert!(usage.bytes_limit == 3 << 20 && usage.bytes_used > usage.bytes_limit - 200_000, "{usage:?}");
-                assert!((usage.bytes_limit / 2..usage.bytes_limit / 2 + 100_000).contains(&pressed_at.get()), "{pressed_at:?}");
 
                 // Nothing changes until a release; then one file's worth fits again.
                 let waiter = async {
@@ -221,7 +215,6 @@ fn the_first_failed_write_or_flush_ends_everything() {
                 assert!(failed_at.get() == Ticket(0) || failed_at.get() > reported.get());
                 assert!(matches!(journal.push(header(0), b"x"), Err(StorageError::Poisoned { .. })));
                 assert!(matches!(journal.wait_space(1).await, Err(StorageError::Poisoned { .. })));
-                assert!(matches!(journal.pressure().await, Err(StorageError::Poisoned { .. })));
                 // Everything reported as durable is there.
                 let (entries, _) = read_back(&disk.crash(skip, CrashMode::LoseAll), Path::new(DIR)).await;
                 assert!(numbers(&entries).len() as u64 >= reported.get().0);

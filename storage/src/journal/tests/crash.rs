@@ -238,7 +238,7 @@ fn damage_anywhere_is_never_a_panic_and_never_invents_an_entry() {
                 damaged.damage(path, at.min(size - 1), 1 + rng.below(200) as usize);
             }
             let mut seen = 0;
-            let outcome = replay(&damaged, Path::new(DIR), &|_| 0, &mut |found, bytes| {
+            let outcome = replay(&damaged, Path::new(DIR), &|_| 0, &mut |_, found, bytes| {
                 assert_eq!((found, &bytes[..]), (header(seen), &data(seen, lens[seen as usize])[..]), "seed {seed}");
                 seen += 1;
                 Ok(())

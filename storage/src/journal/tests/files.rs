@@ -425,7 +425,7 @@ fn the_journal_state_has_two_copies_and_frames_without_any_are_an_error() {
         for name in ["journal.a", "journal.b"] {
             disk.remove_file(&Path::new(DIR).join(name)).await.unwrap();
         }
-        let error = replay(&disk, Path::new(DIR), &|_| 0, &mut |_, _| Ok(())).await.unwrap_err();
+        let error = replay(&disk, Path::new(DIR), &|_| 0, &mut |_, _, _| Ok(())).await.unwrap_err();
         assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
         assert!(matches!(Journal::open(disk, DIR.into(), config(SyncMode::Dsync)).await, Err(StorageError::Corrupt { .. })));
     });
@@ -477,7 +477,7 @@ fn an_entry_that_the_tables_cut_in_two_is_whole() {
         assert!(tickets[2].0 > tickets[1].0 + 2, "{tickets:?}");
         for covered in 0..=tickets[5].0 {
             let mut found = Vec::new();
-            let mut visit = |header: EntryHeader, bytes: &Bytes| {
+            let mut visit = |_, header: EntryHeader, bytes: &Bytes| {
                 assert_eq!(**bytes, data(header.position.get(), bytes.len()));
                 found.push(header.position.get() as usize);
                 Ok(())
@@ -497,7 +497,7 @@ fn nothing_to_replay_is_no_error_and_an_error_of_the_visitor_is_passed_on() {
         assert_eq!((report.generation, report.end), (0, ReplayEnd::Empty));
         fill(&disk, config(SyncMode::Dsync), 3, 100).await;
         let mut seen = 0;
-        let mut visit = |header: EntryHeader, _: &Bytes| {
+        let mut visit = |_, header: EntryHeader, _: &Bytes| {
             seen += 1;
             if header.position.get() == 1 { Err(StorageError::Closed) } else { Ok(()) }
         };

@@ -84,7 +84,7 @@ type Replayed = Vec<(EntryHeader, Vec<u8>)>;
 
 async fn read_back<D: Disk>(disk: &D, dir: &Path) -> (Replayed, ReplayReport) {
     let mut entries = Vec::new();
-    let report = replay(disk, dir, &|_| 0, &mut |header, data| {
+    let report = replay(disk, dir, &|_| 0, &mut |_, header, data| {
         entries.push((header, data.to_vec()));
         Ok(())
     })

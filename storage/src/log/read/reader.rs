@@ -56,7 +56,7 @@ pub(in crate::log) async fn read<D: Disk>(
     let mut short: Option<StorageError> = None;
     let mut scans_cache = reader != Reader::Once && request.max_bytes < CACHED_SCAN_BYTES_MAX;
     for _ in 0..ATTEMPTS_MAX {
-        if reader == Reader::Once || !store.open.send_supported() {
+        if reader == Reader::Once || !store.open.send_supported.get() {
             request.max_bytes = request.max_bytes.min(store.config.copied_read_bytes_max);
         }
         let prefer = if short.is_some() { Prefer::Memory } else { prefer(&store) };
@@ -144,12 +144,12 @@ fn lies_within(error: &StorageError, from: u32, bytes: u32) -> bool {
 /// so their bytes must never change.
 fn may_send<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, next_offset: Offset) -> bool {
     let state = log.state.borrow();
-    store.open.send_supported() && next_offset <= state.high_watermark && !state.cuts.is_running()
+    store.open.send_supported.get() && next_offset <= state.high_watermark && !state.cuts.is_running()
 }
 
 /// Without `sendfile` an answer from a file takes memory too.
 fn prefer<D: Disk>(store: &ShardLogs<D>) -> Prefer {
-    if store.open.send_supported() && store.memory.pool().is_lent_out() { Prefer::File } else { Prefer::Memory }
+    if store.open.send_supported.get() && store.memory.pool().is_lent_out() { Prefer::File } else { Prefer::Memory }
 }
 
 fn memory_plan(state: &LogState, ranges: &[SegmentRange], next_offset: Offset) -> ReadPlan {
@@ -228,7 +228,7 @@ async fn segment_plan<D: Disk>(
         false => None,
     };
     let Some(file) = file else {
-        if sends && store.open.send_supported() {
+        if sends && store.open.send_supported.get() {
             return Ok(None);
         }
         if (to - from) > store.config.copied_read_bytes_max && from + store.config.copied_read_bytes_max < to && !single_batch(log, range) {
@@ -297,7 +297,7 @@ pub(in crate::log) async fn send_file<D: Disk>(
             Ok(Some(file))
         }
         Err(error) if error.source.kind() == std::io::ErrorKind::Unsupported => {
-            store.open.send_unsupported();
+            store.open.send_supported.set(false);
             Ok(None)
         }
         Err(error) if error.is_out_of_descriptors() => {

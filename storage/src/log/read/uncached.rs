@@ -97,7 +97,7 @@ pub(in crate::log) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
     }
     store.pieces.pass(log.tp, (base, to));
     store.pieces.keep(source, store.disk.now());
-    store.damage.note_checked(u64::from(to - from));
+    store.damage.checked_bytes.update(|before| before + u64::from(to - from));
     log.front.set(Some(Front { end: (base, to), at: store.disk.now() }));
     Some(spans)
 }

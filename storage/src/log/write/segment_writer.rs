@@ -62,11 +62,8 @@ pub(super) async fn write_to<D: Disk>(
         Until::Written => file.write_gathered(bytes.clone(), u64::from(position)).await,
         Until::Durable => file.write_gathered_durably(bytes.clone(), u64::from(position)).await,
     };
-    match written {
-        Err(error) if error.is_disk_full() => return Err(error.into()),
-        written => store.poison.guard(written)?,
-    }
-    store.note_segment_write(bytes.buffer.len() as u64);
+    store.poison.guard_unless_full(written)?;
+    store.segment_bytes_written.update(|before| before + bytes.buffer.len() as u64);
     if let Some(bytes) = Rc::into_inner(bytes) {
         store.open.buffers().put(bytes.buffer);
     }

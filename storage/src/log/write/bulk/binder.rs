@@ -40,12 +40,12 @@ pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, Sto
         select(pin!(urgent), pin!(async { store.disk.sleep(UNAWAITED_DELAY).await })).await;
         bulk.is_urgent.set(false);
         bulk.rounds_begun.set(bulk.rounds_begun.get() + 1);
-        let placed_before = bulk.placed_bytes();
+        let placed_before = bulk.placed_bytes.get();
         // Boxed, so that a store without bulk data does not pay for the size of this future.
         let awaited_frame = Box::pin(round(store)).await?;
         bulk.rounds_done.set(bulk.rounds_begun.get());
         bulk.progress.notify();
-        if bulk.placed_bytes() / SPACE_LOOK_BYTES > placed_before / SPACE_LOOK_BYTES {
+        if bulk.placed_bytes.get() / SPACE_LOOK_BYTES > placed_before / SPACE_LOOK_BYTES {
             // That task looks at the free space, for which no round should wait.
             store.wake_background();
         }
@@ -166,9 +166,9 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
         let file_end = run.to - run.to % store.disk.alignment() as u32;
         state.loose.settling.add(BoundRun { segment_base: run.segment_base, file_end, next_offset: Offset::new(last.next_offset()) });
         let bytes = run.to - run.from;
-        store.bulk.placed_bytes.set(store.bulk.placed_bytes() + u64::from(bytes));
+        store.bulk.placed_bytes.set(store.bulk.placed_bytes.get() + u64::from(bytes));
         if run.is_in_arena {
-            store.bulk.behind_bytes.set(store.bulk.behind_bytes() + u64::from(bytes));
+            store.bulk.behind_bytes.set(store.bulk.behind_bytes.get() + u64::from(bytes));
         } else {
             state.loose.streak = Streak::after(bytes as usize, store.disk.now());
         }

@@ -45,8 +45,10 @@ pub(crate) struct Bulk<D: Disk> {
     rounds_done: Cell<u64>,
     /// The current round has begun to use files.
     uses_files: Cell<bool>,
-    placed_bytes: Cell<u64>,
-    behind_bytes: Cell<u64>,
+    /// Bytes of batches that were placed so far.
+    pub(crate) placed_bytes: Cell<u64>,
+    /// Those of them that came from the arena.
+    pub(crate) behind_bytes: Cell<u64>,
     /// Bytes of batches that were copied into the journal, at once or by a round.
     pub(crate) journaled_bytes: Cell<u64>,
     work: Notify,
@@ -99,16 +101,6 @@ impl<D: Disk> Bulk<D> {
         while self.uses_files.get() && !self.is_done(round) {
             self.progress.changed(self.progress.generation()).await;
         }
-    }
-
-    /// Bytes of batches that were placed so far.
-    pub(crate) fn placed_bytes(&self) -> u64 {
-        self.placed_bytes.get()
-    }
-
-    /// Those of them that came from the arena.
-    pub(crate) fn behind_bytes(&self) -> u64 {
-        self.behind_bytes.get()
     }
 
     /// Sets a flag for as long as the result lives.
