@@ -24,7 +24,7 @@ use crate::cleaner::setbacks::{Chore, Setback};
 use crate::cleaner::stats::CleanedStats;
 use crate::config::{CleanupPolicy, LogConfig, StoreConfig};
 use crate::data_dir::{DataDir, JournalId};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, Poison};
 use crate::journal::{FrameCost, Journal, JournalConfig, JournalCosts, JournalStats, JournalUsage, Ticket};
 use crate::log::shard_logs::ShardLogs;
@@ -107,12 +107,12 @@ struct Parts<D: Disk> {
 impl<D: Disk> Store<D> {
     /// Opens the shard's journal (its content was recovered before) and the checkpoint. `recover` must have run in this process.
     /// Device errors poison this store alone: see `open_on`.
-    pub async fn open(disk: D, dir: &DataDir, journal: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
+    pub async fn open(disk: D, dir: &DataDir, journal: JournalId, config: StoreConfig) -> StorageResult<Self> {
         Store::open_on(disk, Arc::new(Volume::new(dir.clone(), Poison::new(), Claims::default())), journal, config).await
     }
 
     /// As `open`, beside the stores of other shards on the same volume.
-    pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> Result<Self, StorageError> {
+    pub async fn open_on(disk: D, volume: Arc<Volume>, journal_id: JournalId, config: StoreConfig) -> StorageResult<Self> {
         let Volume { dir, poison, claims, .. } = &*volume;
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "store", value: 0, why })?;
         let (base, recovered) = CheckpointFile::open(&disk, dir, BASE_NAME).await?;
@@ -175,14 +175,14 @@ impl<D: Disk> Store<D> {
     }
 
     /// Opens a partition's log, or creates it.
-    pub async fn open_log(&self, tp: TopicPartition, config: LogConfig) -> Result<Log<D>, StorageError> {
+    pub async fn open_log(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
         let log = self.open_log_unloaded(tp, config).await?;
         log.load().await?;
         Ok(log)
     }
 
     /// The same without reading the end of an existing log, so that many are opened quickly: the first append gets `NotLoaded`.
-    pub async fn open_log_unloaded(&self, tp: TopicPartition, config: LogConfig) -> Result<Log<D>, StorageError> {
+    pub async fn open_log_unloaded(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "log", value: 0, why })?;
         if let Some(log) = self.log(tp) {
             log.update_config(config);
@@ -219,7 +219,7 @@ impl<D: Disk> Store<D> {
 
     /// Closes a partition's log and removes its files in the background. Also for a partition that is not open, when only its files are
     /// left.
-    pub async fn delete_log(&self, tp: TopicPartition) -> Result<(), StorageError> {
+    pub async fn delete_log(&self, tp: TopicPartition) -> StorageResult<()> {
         self.0.logs.remove(tp);
         self.0.recovered.borrow_mut().remove(&tp);
         self.0.checkpoints.forget_resting(tp);
@@ -230,14 +230,14 @@ impl<D: Disk> Store<D> {
 
     /// As `delete_log`, for a partition that lives on elsewhere: checkpoints record that its files are not missing. If it returns, it needs
     /// `renew_log`.
-    pub async fn give_up_log(&self, tp: TopicPartition) -> Result<(), StorageError> {
+    pub async fn give_up_log(&self, tp: TopicPartition) -> StorageResult<()> {
         self.0.checkpoints.note_departure(tp);
         self.delete_log(tp).await
     }
 
     /// Opens an empty log in place of whatever an earlier log of this partition has left, durably: recovery will use neither its checkpoint
     /// nor its journal entries. Needs `run_flusher`.
-    pub async fn renew_log(&self, tp: TopicPartition, config: LogConfig) -> Result<Log<D>, StorageError> {
+    pub async fn renew_log(&self, tp: TopicPartition, config: LogConfig) -> StorageResult<Log<D>> {
         self.delete_log(tp).await?;
         self.0.cleaner.wait_removed(tp).await?;
         let log = self.open_log_unloaded(tp, config).await?;
@@ -252,24 +252,24 @@ impl<D: Disk> Store<D> {
     }
 
     /// The same for many logs with one write, answered in order.
-    pub async fn delete_records_of_many(&self, moves: &[(&Log<D>, Offset)]) -> Result<Vec<Result<Offset, ReadError>>, StorageError> {
+    pub async fn delete_records_of_many(&self, moves: &[(&Log<D>, Offset)]) -> StorageResult<Vec<Result<Offset, ReadError>>> {
         let moves: Vec<_> = moves.iter().map(|(log, before)| (log.current().clone(), *before)).collect();
         log_start::delete_before(&self.0.checkpoints, &moves).await
     }
 
     /// Waits until the journal and the tail budget take an append of `bytes` again. Another task may take the place first: try, and wait
     /// again.
-    pub async fn wait_space(&self, bytes: usize) -> Result<(), StorageError> {
+    pub async fn wait_space(&self, bytes: usize) -> StorageResult<()> {
         self.0.logs.wait_space(bytes).await
     }
 
     /// Waits until a ticket is durable.
-    pub async fn wait_durable(&self, ticket: Ticket) -> Result<(), StorageError> {
+    pub async fn wait_durable(&self, ticket: Ticket) -> StorageResult<()> {
         self.0.logs.wait_durable(ticket).await
     }
 
     /// The journal's writer and the binder: spawn it once. Ends after `shutdown`, or with the device's error.
-    pub async fn run_journal(&self) -> Result<(), StorageError> {
+    pub async fn run_journal(&self) -> StorageResult<()> {
         let logs = self.0.logs.clone();
         let weak = Rc::downgrade(&logs);
         logs.journal.set_on_written(move |ticket| {
@@ -299,7 +299,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// The flusher, checkpoints, cuts and the removal of deleted logs: spawn it once. Ends after `shutdown`, or with the device's error.
-    pub async fn run_flusher(&self) -> Result<(), StorageError> {
+    pub async fn run_flusher(&self) -> StorageResult<()> {
         let cleaner = &self.0.cleaner;
         let tasks = try_join3(background::run(&self.0.checkpoints), cleaner.remove_deleted(), cleaner.run_cuts());
         let spare = crate::log::spare::run(&self.0.logs, || self.0.cleaner.has_objective());
@@ -314,34 +314,30 @@ impl<D: Disk> Store<D> {
 
     /// Applies time and size retention to every open log, as of `now_ms` (wall clock). A log that cannot be read is skipped, with an error
     /// in the broker's log.
-    pub async fn apply_retention(&self, now_ms: i64) -> Result<RetentionReport, StorageError> {
+    pub async fn apply_retention(&self, now_ms: i64) -> StorageResult<RetentionReport> {
         self.apply_retention_where(now_ms, |_| true).await
     }
 
     /// The same for the logs with such a cleanup policy.
-    pub async fn apply_retention_where(
-        &self,
-        now_ms: i64,
-        concerns: impl Fn(CleanupPolicy) -> bool,
-    ) -> Result<RetentionReport, StorageError> {
+    pub async fn apply_retention_where(&self, now_ms: i64, concerns: impl Fn(CleanupPolicy) -> bool) -> StorageResult<RetentionReport> {
         self.0.cleaner.apply_retention(now_ms, concerns).await
     }
 
     /// Makes one compaction pass over the log that needs it most, as of `now_ms` (wall clock); `None` when none is due. A log that cannot
     /// be read or written is among the [`Store::setbacks`], and is tried again later.
-    pub async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> Result<Option<CompactionReport>, StorageError> {
+    pub async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> StorageResult<Option<CompactionReport>> {
         self.0.cleaner.compact_next(now_ms, config).await
     }
 
     /// One pass of the scrubber over the finished segments of all open logs, at most `bytes_per_second` (at least 64 KiB). Ends early after
     /// `stop_cleaning`; an error only of the device's poison. Damage is in the report, the log and the count of damaged blocks.
-    pub async fn scrub(&self, bytes_per_second: u64) -> Result<ScrubReport, StorageError> {
+    pub async fn scrub(&self, bytes_per_second: u64) -> StorageResult<ScrubReport> {
         let terms = ScrubTerms { bytes_per_second: bytes_per_second.max(1), interval_ms: 0, now_ms: 0 };
         Ok(self.scrub_due(&|| terms).await?.0)
     }
 
     /// The same for the logs that are due, from where an earlier run has stopped. Also returns the wall clock at which the next one is due.
-    pub async fn scrub_due(&self, terms: &dyn Fn() -> ScrubTerms) -> Result<(ScrubReport, i64), StorageError> {
+    pub async fn scrub_due(&self, terms: &dyn Fn() -> ScrubTerms) -> StorageResult<(ScrubReport, i64)> {
         self.0.cleaner.scrub(terms).await
     }
 
@@ -367,7 +363,7 @@ impl<D: Disk> Store<D> {
 
     /// Takes no more appends, flushes everything, writes the last checkpoint; `run_journal` and `run_flusher` end. `run_journal` must be
     /// running.
-    pub async fn shutdown(&self) -> Result<(), StorageError> {
+    pub async fn shutdown(&self) -> StorageResult<()> {
         let logs = &self.0.logs;
         logs.close();
         let result = cycle::final_checkpoint(&self.0.checkpoints).await;

@@ -9,7 +9,7 @@ use std::pin::pin;
 use super::Checkpoints;
 use super::cycle::{FULL_RETRY, cycle, needless};
 use super::trickle::Unsaved;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::io::shortage::IdleFiles;
 use crate::journal::{JournalStats, Ticket};
@@ -20,7 +20,7 @@ use crate::log::write::flusher::{FlushMode, flush_all, has_large_write};
 use crate::log::write::write_size::{WriteSize, write_bytes_for};
 
 /// Ends when the store closes, or with the device's error.
-pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
+pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<()> {
     let store = &checkpoints.logs;
     let mut last_cycle = store.disk.now();
     let mut last_bytes = 0;

@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt};
 use super::Checkpoints;
 use super::log_start::take_segments_below_start;
 use super::table::{CheckpointEntry, CheckpointFile, Covered, RecoveryPoint, SavedCut, SavedProducers};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::journal::Ticket;
 use crate::log::aborted::AbortedFile;
@@ -30,7 +30,7 @@ use crate::segment::sums::{SavedSums, SumMarks};
 use crate::segment::{Segment, name};
 
 /// Flushes everything and writes the last checkpoint. Appends have stopped.
-pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
+pub(crate) async fn final_checkpoint<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<()> {
     let store = &checkpoints.logs;
     let file = checkpoints.lock().await;
     let newest = unless_full(store, store.wait_bound()).await??;
@@ -45,7 +45,7 @@ pub(super) async fn cycle<D: Disk>(
     horizon: Ticket,
     size: WriteSize,
     last: bool,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let store = &checkpoints.logs;
     let logs = store.dirty_logs();
     flush_all(store, &logs, FlushMode::Checkpoint(horizon), size).await?;
@@ -115,7 +115,7 @@ pub(super) async fn cycle<D: Disk>(
 }
 
 /// Cuts back the active segments whose size was set ahead, so that a stopped broker's files end with their records.
-async fn end_files<D: Disk>(store: &ShardLogs<D>) -> Result<(), StorageError> {
+async fn end_files<D: Disk>(store: &ShardLogs<D>) -> StorageResult<()> {
     let is_longer = |log: &Log<D>| {
         let state = log.inner().state.borrow();
         let active = state.segments.active();
@@ -135,7 +135,7 @@ async fn end_files<D: Disk>(store: &ShardLogs<D>) -> Result<(), StorageError> {
 
 /// Before the last table of a run: makes it and its older copy stand alone, as earlier releases need. Returns the producer snapshots that
 /// it will not name.
-async fn leave_no_changes<D: Disk>(checkpoints: &Checkpoints<D>, file: &mut CheckpointFile) -> Result<Vec<PathBuf>, StorageError> {
+async fn leave_no_changes<D: Disk>(checkpoints: &Checkpoints<D>, file: &mut CheckpointFile) -> StorageResult<Vec<PathBuf>> {
     let (store, mut folded, mut stale) = (&checkpoints.logs, Vec::new(), Vec::new());
     for log in store.open_logs() {
         let saved = log.inner().state.borrow().saved.producers.clone();
@@ -158,12 +158,7 @@ async fn leave_no_changes<D: Disk>(checkpoints: &Checkpoints<D>, file: &mut Chec
 }
 
 /// Finishes sealed segments, saves indexes, checksums and producers, and notes what the sync that follows makes durable.
-async fn gather<D: Disk>(
-    checkpoints: &Checkpoints<D>,
-    logs: &[Log<D>],
-    last: bool,
-    flushed: &mut Vec<Flushed<D>>,
-) -> Result<(), StorageError> {
+async fn gather<D: Disk>(checkpoints: &Checkpoints<D>, logs: &[Log<D>], last: bool, flushed: &mut Vec<Flushed<D>>) -> StorageResult<()> {
     // At the end also of logs that have come to rest, or their first readers would have to build them from the records.
     let all = last.then(|| checkpoints.logs.open_logs());
     save_indexes(checkpoints, all.as_deref().unwrap_or(logs), last).await?;
@@ -185,7 +180,7 @@ async fn gather_logs<D: Disk>(
     logs: &[Log<D>],
     flushed: &mut Vec<Flushed<D>>,
     places: &mut Vec<usize>,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let (mut taken, mut bytes) = (Vec::new(), 0);
     for (index, log) in logs.iter().enumerate() {
         store.give_way(index).await;
@@ -209,7 +204,7 @@ async fn gather_logs<D: Disk>(
 }
 
 /// Saves the indexes of active segments that have grown a lot: of a few in each cycle, in turn, since after a start all of them are due.
-async fn save_indexes<D: Disk>(checkpoints: &Checkpoints<D>, logs: &[Log<D>], last: bool) -> Result<(), StorageError> {
+async fn save_indexes<D: Disk>(checkpoints: &Checkpoints<D>, logs: &[Log<D>], last: bool) -> StorageResult<()> {
     let store = &checkpoints.logs;
     let from = logs.partition_point(|log| log.inner().tp < checkpoints.index_turn.get());
     let mut left = if last { usize::MAX } else { INDEXES_PER_CYCLE };
@@ -319,7 +314,7 @@ impl<D: Disk> Flushed<D> {
 }
 
 /// Cuts completely written sealed segments to their exact size and saves their indexes. Returns those that will be finished by the sync.
-pub(crate) async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> Result<Vec<Offset>, StorageError> {
+pub(crate) async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> StorageResult<Vec<Offset>> {
     let is_ready = |s: &&Segment| s.sealed && !s.trimmed && s.written == s.size;
     let ready: Vec<_> = log.state.borrow().segments.iter().filter(is_ready).map(|s| (s.base_offset, s.size, s.allocated)).collect();
     for &(base, size, allocated) in &ready {
@@ -351,7 +346,7 @@ pub(crate) async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner
 
 /// Makes sure that a segment's index is loaded. False when what it is made from cannot be read: that is a matter of this log alone, and of
 /// its readers.
-async fn indexed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: Offset) -> Result<bool, StorageError> {
+async fn indexed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: Offset) -> StorageResult<bool> {
     match index_loader::ensure(store, log, base).await {
         Ok(()) => Ok(true),
         Err(error) if error.is_of_one_log() => {
@@ -363,7 +358,7 @@ async fn indexed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: Off
 }
 
 /// Saves the active segment's index when it has grown a lot, and at shutdown when it is loaded. True when that took a while.
-async fn save_active_index<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, last: bool) -> Result<bool, StorageError> {
+async fn save_active_index<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, last: bool) -> StorageResult<bool> {
     let (base, grown, loaded) = {
         let state = log.state.borrow();
         let active = state.segments.active();
@@ -386,7 +381,7 @@ async fn save_active_index<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>,
 }
 
 /// Saves the active segment's sidecar when much is in memory (and in the checkpoint) that it does not have.
-async fn save_active_sums<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> Result<(), StorageError> {
+async fn save_active_sums<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) -> StorageResult<()> {
     let (base, grown) = {
         let state = log.state.borrow();
         let active = state.segments.active();
@@ -398,7 +393,7 @@ async fn save_active_sums<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) 
 
 /// Waits for what the journal does; an error of a full disk when it waits itself, for a file for which there is no room. With the
 /// checkpoint lock nobody may wait for that, since deletions, which make room, need it, nor at the end.
-pub(crate) async fn unless_full<D: Disk, T>(store: &ShardLogs<D>, wait: impl Future<Output = T>) -> Result<T, StorageError> {
+pub(crate) async fn unless_full<D: Disk, T>(store: &ShardLogs<D>, wait: impl Future<Output = T>) -> StorageResult<T> {
     let no_room = async {
         loop {
             store.disk.sleep(FULL_RETRY).await;
@@ -436,11 +431,7 @@ fn take_producers<D: Disk>(done: &mut Flushed<D>) -> Option<TakenProducers> {
 }
 
 /// Waits until every batch in the snapshots is durable, and writes the large ones.
-async fn save_producers<D: Disk>(
-    store: &ShardLogs<D>,
-    taken: &[(usize, TakenProducers)],
-    flushed: &mut [Flushed<D>],
-) -> Result<(), StorageError> {
+async fn save_producers<D: Disk>(store: &ShardLogs<D>, taken: &[(usize, TakenProducers)], flushed: &mut [Flushed<D>]) -> StorageResult<()> {
     // A batch in a snapshot that a crash takes back would make its retry look like a duplicate.
     if let Some(newest) = taken.iter().filter(|(_, (bytes, ..))| !bytes.is_empty()).map(|(_, (.., ticket))| *ticket).max()
         && !planted!(ProducersBeforeDurable)
@@ -469,7 +460,7 @@ pub(crate) async fn write_table<D: Disk>(
     checkpoints: &Checkpoints<D>,
     file: &mut CheckpointFile,
     instead: &BTreeMap<TopicPartition, CheckpointEntry>,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let store = &checkpoints.logs;
     let sequence = file.sequence() + 1;
     let generation = store.journal.generation();

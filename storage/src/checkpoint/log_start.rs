@@ -13,7 +13,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use super::Checkpoints;
 use super::cycle::{unless_full, write_table};
 use super::table::{CheckpointEntry, RecoveryPoint};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::cut::Cuts;
 use crate::log::shard_logs::ShardLogs;
@@ -24,7 +24,7 @@ use crate::segment::name;
 pub(crate) async fn delete_before<D: Disk>(
     checkpoints: &Checkpoints<D>,
     moves: &[(Rc<LogInner<D>>, Offset)],
-) -> Result<Vec<Result<Offset, ReadError>>, StorageError> {
+) -> StorageResult<Vec<Result<Offset, ReadError>>> {
     let store = &checkpoints.logs;
     let cuts: Vec<Cuts> = moves.iter().map(|(log, _)| log.state.borrow().cuts).collect();
     // Readable in a class below durable: a log must not start after what a crash leaves of it.
@@ -79,7 +79,7 @@ pub(crate) async fn delete_before<D: Disk>(
 pub(crate) async fn move_log_starts<D: Disk>(
     checkpoints: &Checkpoints<D>,
     moves: &[(Rc<LogInner<D>>, Offset, Cuts)],
-) -> Result<Vec<(TopicPartition, Range<Offset>)>, StorageError> {
+) -> StorageResult<Vec<(TopicPartition, Range<Offset>)>> {
     let store = &checkpoints.logs;
     let mut file = checkpoints.lock().await;
     store.poison.check()?;
@@ -159,7 +159,7 @@ pub(crate) struct Removal<'a, D: Disk> {
 
 impl<D: Disk> Removal<'_, D> {
     /// Removes them.
-    pub(crate) async fn remove(self) -> Result<(), StorageError> {
+    pub(crate) async fn remove(self) -> StorageResult<()> {
         let store = &self.checkpoints.logs;
         for file in &self.files {
             store.poison.guard(store.disk.remove_file(file).await)?;

@@ -4,7 +4,7 @@
 
 use super::Checkpoints;
 use super::background::wait;
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::Disk;
 
 /// Up to so many stores flush by themselves: under a trickle that is at most once a second.
@@ -13,7 +13,7 @@ const ALONE_MAX: u64 = 2;
 const CALM_BYTES: u64 = 4 << 20;
 
 /// Makes everything durable that the store has written. The caller holds the checkpoint lock.
-pub(super) async fn sync_all<D: Disk>(checkpoints: &Checkpoints<D>) -> Result<(), StorageError> {
+pub(super) async fn sync_all<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<()> {
     let (store, syncs) = (&checkpoints.logs, &checkpoints.logs.volume.syncs);
     if store.volume.claims.stores() <= ALONE_MAX {
         return store.poison.guard(store.disk.sync_all().await);

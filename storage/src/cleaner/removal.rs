@@ -8,12 +8,12 @@ use futures_util::future::select;
 
 use super::setbacks::Chore;
 use super::{Cleaner, linked};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 
 impl<D: Disk> Cleaner<D> {
     /// The background task: ends when the store closes, or when the device has failed.
-    pub(crate) async fn remove_deleted(&self) -> Result<(), StorageError> {
+    pub(crate) async fn remove_deleted(&self) -> StorageResult<()> {
         let store = &self.logs;
         loop {
             let since = store.work.generation();
@@ -56,7 +56,7 @@ impl<D: Disk> Cleaner<D> {
 
     /// Waits until the directory of a deleted log is removed, or that has failed. It is not tried again then, because the caller
     /// may use its name.
-    pub(crate) async fn wait_removed(&self, tp: TopicPartition) -> Result<(), StorageError> {
+    pub(crate) async fn wait_removed(&self, tp: TopicPartition) -> StorageResult<()> {
         while self.removing.get() == Some(tp) || self.deleted.borrow().contains(&tp) {
             self.logs.poison.check()?;
             if self.logs.is_closing() {

@@ -11,7 +11,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use super::Cleaner;
 use super::pace::Work;
 use super::scrub_mark::ScrubMark;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile};
 use crate::log::write::segment_writer::segment_file;
 use crate::log::{LogInner, sums};
@@ -59,14 +59,14 @@ struct Check<'a, D: Disk> {
 impl<D: Disk> Cleaner<D> {
     /// One pass over the finished segments of the logs that are due, and the time at which the next log is. Ends early after
     /// `stop_cleaning`; an error only of the device's poison. Damage is in the report, the log and the count of damaged blocks.
-    pub(crate) async fn scrub(&self, terms: &dyn Fn() -> ScrubTerms) -> Result<(ScrubReport, i64), StorageError> {
+    pub(crate) async fn scrub(&self, terms: &dyn Fn() -> ScrubTerms) -> StorageResult<(ScrubReport, i64)> {
         self.scrubs_since.set(Some(self.logs.disk.now()));
         let outcome = self.scrub_pass(terms).await;
         self.scrubs_since.set(None);
         outcome
     }
 
-    async fn scrub_pass(&self, terms: &dyn Fn() -> ScrubTerms) -> Result<(ScrubReport, i64), StorageError> {
+    async fn scrub_pass(&self, terms: &dyn Fn() -> ScrubTerms) -> StorageResult<(ScrubReport, i64)> {
         let (store, mut report) = (&self.logs, ScrubReport::default());
         let ScrubTerms { interval_ms, now_ms, .. } = terms();
         // By name: a pass may take days, and logs that are deleted meanwhile must not be kept for it.
@@ -115,7 +115,7 @@ fn finished<D: Disk, T>(log: &LogInner<D>, of: impl Fn(&Segment) -> T) -> Vec<T>
 
 impl<D: Disk> Check<'_, D> {
     /// False if the pass has to end.
-    async fn run(&mut self, report: &mut ScrubReport) -> Result<bool, StorageError> {
+    async fn run(&mut self, report: &mut ScrubReport) -> StorageResult<bool> {
         let (log, (from, block)) = (self.log, self.mark.next.unwrap_or_default());
         for base in finished(log, |segment| segment.base_offset).into_iter().filter(|base| *base >= from) {
             match scrub_segment(self, base, if base == from { block } else { 0 }, report).await {
@@ -158,12 +158,7 @@ impl<D: Disk> Check<'_, D> {
 }
 
 /// Checks a segment from `block` on. False if the pass has to end. Fine if the segment goes or is exchanged meanwhile.
-async fn scrub_segment<D: Disk>(
-    check: &mut Check<'_, D>,
-    base: Offset,
-    mut block: u32,
-    report: &mut ScrubReport,
-) -> Result<bool, StorageError> {
+async fn scrub_segment<D: Disk>(check: &mut Check<'_, D>, base: Offset, mut block: u32, report: &mut ScrubReport) -> StorageResult<bool> {
     let (cleaner, log) = (check.cleaner, check.log);
     let store = &cleaner.logs;
     let swaps = log.steady().await;
@@ -222,7 +217,7 @@ async fn scrub_segment<D: Disk>(
 }
 
 /// Waits as long as a step takes and the node's budget asks, in short steps, so that a stop is not kept waiting; false then.
-async fn pause<D: Disk>(cleaner: &Cleaner<D>, terms: ScrubTerms) -> Result<bool, StorageError> {
+async fn pause<D: Disk>(cleaner: &Cleaner<D>, terms: ScrubTerms) -> StorageResult<bool> {
     let store = &cleaner.logs;
     let (began, usual) = (store.disk.now(), terms.step());
     loop {

@@ -8,7 +8,7 @@ use super::LogInner;
 use super::aborted::{Aborted, AbortedFile, decode_list, encode_list};
 use super::fields::Fields;
 use super::shard_logs::ShardLogs;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::segment::name::{self, FileKind};
 use crate::snapshot_file::{SnapshotKind, open_envelope, seal_envelope};
@@ -19,7 +19,7 @@ const VERSION: u32 = 1;
 const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// Reads a file and compares it with its summary.
-pub(crate) async fn read<D: Disk>(disk: &D, dir: &Path, file: AbortedFile) -> Result<Vec<Aborted>, StorageError> {
+pub(crate) async fn read<D: Disk>(disk: &D, dir: &Path, file: AbortedFile) -> StorageResult<Vec<Aborted>> {
     let path = dir.join(name::aborted_file(file.last_offset));
     let bytes = disk.read_file(&path, FILE_BYTES_MAX).await?.ok_or_else(|| StorageError::corrupt(&path, None, "missing"))?;
     let content = open_envelope(&path, &bytes, KIND, VERSION)?;
@@ -32,7 +32,7 @@ pub(crate) async fn read<D: Disk>(disk: &D, dir: &Path, file: AbortedFile) -> Re
 
 /// Moves a log's older aborted transactions to files, if a snapshot is due that will name them. Durable with the next sync of the file
 /// system. The caller holds the checkpoint lock.
-pub(crate) async fn write_due<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<(), StorageError> {
+pub(crate) async fn write_due<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> StorageResult<()> {
     loop {
         let due = {
             let state = log.state.borrow();
@@ -49,7 +49,7 @@ pub(crate) async fn write_due<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) 
 }
 
 /// Removes all files of a partition but those that its durable snapshot names. The caller holds the checkpoint lock.
-pub(crate) async fn remove_others<D: Disk>(store: &ShardLogs<D>, dir: &Path, named: &[AbortedFile]) -> Result<(), StorageError> {
+pub(crate) async fn remove_others<D: Disk>(store: &ShardLogs<D>, dir: &Path, named: &[AbortedFile]) -> StorageResult<()> {
     // Files that are left over only take space, and the next removal finds them.
     for file in store.disk.list_dir(dir).await.unwrap_or_default() {
         if let FileKind::Aborted(last) = name::parse(&file.name)

@@ -12,7 +12,7 @@ use super::shard_logs::ShardLogs;
 use super::transactions::Transaction;
 use super::write::append_plan::producer_batch;
 use super::{Log, LogInner, ReadError, ReadPlan, Reader, aborted_file};
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::Disk;
 
 impl<D: Disk> Log<D> {
@@ -28,7 +28,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The producers with state in this log, by id.
-    pub async fn producers(&self) -> Result<Vec<ActiveProducer>, StorageError> {
+    pub async fn producers(&self) -> StorageResult<Vec<ActiveProducer>> {
         self.load().await?;
         Ok(self.0.state.borrow().producers.active())
     }
@@ -127,7 +127,7 @@ pub(crate) async fn aborted<D: Disk>(
     log: &LogInner<D>,
     from: Offset,
     to: Offset,
-) -> Result<Option<Vec<Aborted>>, StorageError> {
+) -> StorageResult<Option<Vec<Aborted>>> {
     let (from, files, recent): (_, Vec<_>, Vec<_>) = {
         let state = log.state.borrow();
         if state.producers_missing {

@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 
 use super::moving::Stage;
 use super::{Log, LogInner};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::notify::Notify;
 
@@ -21,17 +21,17 @@ impl<D: Disk> Log<D> {
     ///
     /// Does no I/O if there is nothing to remove; needs `Store::run_flusher` otherwise. After a full disk or a read error the log is
     /// unchanged; after `Poisoned` or `Closed` a restart finds it either cut or unchanged.
-    pub async fn truncate(&self, offset: Offset) -> Result<Offset, StorageError> {
+    pub async fn truncate(&self, offset: Offset) -> StorageResult<Offset> {
         self.cut(Cut::Truncate(offset)).await
     }
 
     /// Empties the log, durably: it starts and ends at `start`, without leader epochs and producers. Reads no records, so it also works on
     /// a damaged log. The next batch must not begin below `start`. Errors as for `truncate`.
-    pub async fn reset(&self, start: Offset) -> Result<(), StorageError> {
+    pub async fn reset(&self, start: Offset) -> StorageResult<()> {
         self.cut(Cut::Reset(start)).await.map(drop)
     }
 
-    async fn cut(&self, cut: Cut) -> Result<Offset, StorageError> {
+    async fn cut(&self, cut: Cut) -> StorageResult<Offset> {
         let (Cut::Truncate(offset) | Cut::Reset(offset)) = cut;
         if offset < Offset::ZERO {
             return Err(StorageError::NegativeOffset(offset));
@@ -117,12 +117,12 @@ pub(crate) struct CutRequest<D: Disk> {
     pub(crate) cut: Cut,
     /// The acknowledged end that was reported last.
     ack_end: Offset,
-    answer: Option<oneshot::Sender<Result<Offset, StorageError>>>,
+    answer: Option<oneshot::Sender<StorageResult<Offset>>>,
 }
 
 impl<D: Disk> CutRequest<D> {
     /// Answers with the new log end, or with the reason why the log is unchanged.
-    pub(crate) fn answer(mut self, result: Result<Offset, StorageError>) {
+    pub(crate) fn answer(mut self, result: StorageResult<Offset>) {
         let (log, reported) = (self.log.clone(), self.ack_end);
         if let Ok(end) = result {
             let cuts = &mut log.state.borrow_mut().cuts;

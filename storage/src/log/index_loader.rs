@@ -9,7 +9,7 @@ use coreline_wire::ids::Offset;
 use super::LogInner;
 use super::read::locate::locate;
 use super::saved::RecoveryPoint;
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::offset_index::{OffsetEntry, OffsetIndex};
@@ -19,7 +19,7 @@ use crate::segment::{
 };
 
 /// Makes sure that the segment's indexes are loaded. Fine if the segment is gone.
-pub(crate) async fn ensure<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> Result<(), StorageError> {
+pub(crate) async fn ensure<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> StorageResult<()> {
     if missing_part(log, base).is_none() {
         return Ok(());
     }
@@ -56,7 +56,7 @@ pub(crate) async fn extend<D: Disk>(
     base: Offset,
     index: &mut SegmentIndex,
     range: Range<u32>,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let interval = log.config.borrow().index_interval_bytes;
     locate(store, log, base, range.start, range.end, |batch| {
         let Some(header) = &batch.header else {
@@ -103,12 +103,7 @@ fn missing_part<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<u32> {
 }
 
 /// Reads the index files; `None` when one is missing or bad, or covers more than `missing` bytes.
-async fn load<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &LogInner<D>,
-    base: Offset,
-    missing: u32,
-) -> Result<Option<(SegmentIndex, u32)>, StorageError> {
+async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, missing: u32) -> StorageResult<Option<(SegmentIndex, u32)>> {
     let offset_path = log.path(&name::offset_index_file(base));
     let time_path = log.path(&name::time_index_file(base));
     let offset_file = store.disk.read_file(&offset_path, INDEX_FILE_BYTES_MAX).await;
@@ -197,7 +192,7 @@ impl IndexToSave {
 }
 
 /// Saves a segment's index files; durable with the next sync of the file system. The caller has waited until everything in them is durable.
-pub(crate) async fn save<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, index: IndexToSave) -> Result<(), StorageError> {
+pub(crate) async fn save<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, index: IndexToSave) -> StorageResult<()> {
     let covered = index.header.covered;
     let (offsets, times) =
         if index.offsets.size_bytes() <= IN_PLACE_BYTES_MAX { index.encode() } else { store.disk.compute(move || index.encode()).await };

@@ -12,20 +12,20 @@ use super::saved::SavedProducers;
 use super::shard_logs::ShardLogs;
 use super::state::BlockHead;
 use super::write::segment_writer::segment_file;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile};
 use crate::segment::name;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SavedSums, SegmentSums};
 
 /// Reads what opening has left: the last block, and the producers when they are in a file or must be rebuilt. Several may do it at once.
-pub(crate) async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<(), StorageError> {
+pub(crate) async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> StorageResult<()> {
     let head = load_head(store, log).await;
     // Readers of committed records need the producers, also if the last block is damaged.
     let producers = load_missing_producers(store, log).await;
     head.and(producers)
 }
 
-async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<(), StorageError> {
+async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> StorageResult<()> {
     loop {
         let swaps = log.steady().await;
         let (saved, end) = {
@@ -63,7 +63,7 @@ async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>
 }
 
 /// `load_head`, for a read up to `to` of a segment, when that comes so far.
-pub(crate) async fn load_head_for<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, to: u32) -> Result<(), StorageError> {
+pub(crate) async fn load_head_for<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, to: u32) -> StorageResult<()> {
     let needed = {
         let state = log.state.borrow();
         let active = state.segments.active();
@@ -74,7 +74,7 @@ pub(crate) async fn load_head_for<D: Disk>(store: &ShardLogs<D>, log: &LogInner<
 
 /// Reads the partly filled last block: the next append needs its image, the next write and readers its bytes. They must be what the
 /// checkpoint says was written, because they are written again.
-pub(crate) async fn load_head<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> Result<(), StorageError> {
+pub(crate) async fn load_head<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) -> StorageResult<()> {
     let (base, size, saved) = {
         let state = log.state.borrow();
         if !state.head_missing {
@@ -123,11 +123,7 @@ pub(crate) async fn load_head<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) 
 
 /// Reads every batch header below `end` that is not damaged, and every marker: only when the saved producers are lost, or a cut goes
 /// further back than they know.
-pub(crate) async fn rebuild_producers<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &LogInner<D>,
-    end: Offset,
-) -> Result<ProducerTable, StorageError> {
+pub(crate) async fn rebuild_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, end: Offset) -> StorageResult<ProducerTable> {
     let (segments, high_watermark): (Vec<_>, _) = {
         let state = log.state.borrow();
         let below = state.segments.iter().filter(|s| s.base_offset < end);

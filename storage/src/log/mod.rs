@@ -54,7 +54,7 @@ use self::write::appender;
 use self::write::bulk::settle;
 pub use self::write::{ack_progress, append_plan};
 use crate::config::{DurabilityClass, LogConfig};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, SendFile};
 use crate::journal::Ticket;
 use crate::log::shard_logs::ShardLogs;
@@ -281,7 +281,7 @@ impl<D: Disk> Log<D> {
 
     /// Loads the end of the log, which `Store::open_log_unloaded` does not read and appends need. Cheap if it is loaded. Waits for a
     /// truncation that is running.
-    pub async fn load(&self) -> Result<(), StorageError> {
+    pub async fn load(&self) -> StorageResult<()> {
         self.wait_for_cut().await;
         let _reading = self.begin_read().await;
         let store = self.0.store()?;
@@ -356,7 +356,7 @@ impl<D: Disk> Log<D> {
 
     /// Waits until the durable end is at least `offset`, asking for a flush where the class does without. `Poisoned` after a device error,
     /// `Closed` after the log was deleted or the store shut down, `Truncated` if the log is cut below `offset` meanwhile.
-    pub async fn wait_durable(&self, offset: Offset) -> Result<(), StorageError> {
+    pub async fn wait_durable(&self, offset: Offset) -> StorageResult<()> {
         let cuts = self.0.state.borrow().cuts;
         loop {
             let since = self.0.durable.generation();
@@ -411,13 +411,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// First record below `upper` whose timestamp is at least `timestamp_ms`, exact to the record.
-    pub async fn offset_for_timestamp(&self, timestamp_ms: i64, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
+    pub async fn offset_for_timestamp(&self, timestamp_ms: i64, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
         let _reading = self.begin_read().await;
         timestamp::first_at_or_after(&self.0, timestamp_ms, upper).await
     }
 
     /// First record with the largest timestamp below `upper`.
-    pub async fn max_timestamp(&self, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
+    pub async fn max_timestamp(&self, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
         let _reading = self.begin_read().await;
         timestamp::largest(&self.0, upper).await
     }
@@ -464,7 +464,7 @@ impl<D: Disk> Log<D> {
 impl<D: Disk> LogInner<D> {
     /// The store, while it lives.
     #[inline]
-    pub(crate) fn store(&self) -> Result<Rc<ShardLogs<D>>, StorageError> {
+    pub(crate) fn store(&self) -> StorageResult<Rc<ShardLogs<D>>> {
         self.store.upgrade().ok_or(StorageError::Closed)
     }
 

@@ -7,7 +7,7 @@ use coreline_wire::ids::Offset;
 
 use super::producer_state::ProducerTable;
 use super::saved::SavedProducers;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::segment::name;
 use crate::snapshot_file::{SnapshotKind, open_envelope, seal_envelope};
@@ -17,7 +17,7 @@ pub(crate) async fn load_producers<D: Disk>(
     disk: &D,
     dir: &Path,
     saved: &SavedProducers,
-) -> Result<Option<(ProducerTable, Offset)>, StorageError> {
+) -> StorageResult<Option<(ProducerTable, Offset)>> {
     match saved {
         SavedProducers::None => Ok(Some((ProducerTable::default(), Offset::ZERO))),
         SavedProducers::Inline(bytes) => {
@@ -42,12 +42,7 @@ pub(crate) async fn load_producers<D: Disk>(
 }
 
 /// Saves the producers known up to `offset`; durable with the next sync of the file system.
-pub(crate) async fn save_producers<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    table: &ProducerTable,
-    offset: Offset,
-) -> Result<SavedProducers, StorageError> {
+pub(crate) async fn save_producers<D: Disk>(disk: &D, dir: &Path, table: &ProducerTable, offset: Offset) -> StorageResult<SavedProducers> {
     if table.is_empty() {
         return Ok(SavedProducers::None);
     }

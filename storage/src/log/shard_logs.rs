@@ -25,7 +25,7 @@ use super::write::bulk::pace::Pace;
 use super::{Log, LogInner};
 use crate::config::StoreConfig;
 use crate::data_dir::DataDir;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::shortage::IdleFiles;
 use crate::io::{Disk, Poison};
 use crate::journal::{Journal, Ticket};
@@ -252,13 +252,13 @@ impl<D: Disk> ShardLogs<D> {
     }
 
     /// An error of a full disk when there is no room for `bytes` more: see [`SpaceGuard::check_for`].
-    pub(crate) async fn check_space_for(&self, dir: &Path, bytes: u64) -> Result<(), StorageError> {
+    pub(crate) async fn check_space_for(&self, dir: &Path, bytes: u64) -> StorageResult<()> {
         self.space.check_for(&self.disk, &self.config, dir, bytes).await
     }
 
     /// Writes a small file that the next checkpoint will name; durable with the next sync of the file system. On a full disk no part of it
     /// is left.
-    pub(crate) async fn write_whole_file(&self, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+    pub(crate) async fn write_whole_file(&self, path: &Path, bytes: &[u8]) -> StorageResult<()> {
         let written = self.disk.write_file_unsynced(path, bytes).await;
         if written.as_ref().is_err_and(|error| error.is_disk_full()) {
             self.poison.guard(self.disk.remove_file(path).await)?;
@@ -274,7 +274,7 @@ impl<D: Disk> ShardLogs<D> {
 
     /// Waits until the journal and the tail budget take an append of `bytes` again. Another task may take the place first: try, and wait
     /// again.
-    pub(crate) async fn wait_space(&self, bytes: usize) -> Result<(), StorageError> {
+    pub(crate) async fn wait_space(&self, bytes: usize) -> StorageResult<()> {
         /// Also a wait that is given up is over.
         struct Waiting<'a>(&'a Cell<usize>);
         impl Drop for Waiting<'_> {
@@ -326,7 +326,7 @@ impl<D: Disk> ShardLogs<D> {
     }
 
     /// Waits until every batch that was appended so far has its journal entry, and returns the newest frame.
-    pub(crate) async fn wait_bound(&self) -> Result<Ticket, StorageError> {
+    pub(crate) async fn wait_bound(&self) -> StorageResult<Ticket> {
         let round = self.bulk.hasten();
         while !self.bulk.is_done(round) {
             self.journal.check_alive()?;
@@ -336,7 +336,7 @@ impl<D: Disk> ShardLogs<D> {
     }
 
     /// Waits until a ticket is durable and reported to its logs.
-    pub(crate) async fn wait_durable(&self, ticket: Ticket) -> Result<(), StorageError> {
+    pub(crate) async fn wait_durable(&self, ticket: Ticket) -> StorageResult<()> {
         let ticket = match ticket {
             Ticket::LOOSE if planted!(SavedWhileLoose) => self.journal.usage().newest,
             Ticket::LOOSE => self.wait_bound().await?,

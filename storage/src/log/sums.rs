@@ -15,7 +15,7 @@ use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 use super::LogInner;
 use super::read::{reader, scan};
 use super::write::segment_writer::segment_file;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, page_cache};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
@@ -29,7 +29,7 @@ pub(crate) async fn ensure_verified<D: Disk>(
     base: Offset,
     from: u32,
     to: u32,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     super::load::load_head_for(store, log, base, to).await?;
     forget_evicted(store, log, base, from, to).await?;
     let mut unknown = 0;
@@ -78,7 +78,7 @@ pub(crate) async fn read_checked<D: Disk>(
     file: &D::File,
     from: u32,
     to: u32,
-) -> Result<Option<Vec<u8>>, StorageError> {
+) -> StorageResult<Option<Vec<u8>>> {
     let start = from / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES;
     let begun = scan::generation(log, base);
     for _ in 0..ATTEMPTS_MAX {
@@ -121,7 +121,7 @@ pub(crate) async fn read_checked<D: Disk>(
 
 /// Blocks that have left the page cache since they were checked are checked again, those besides that a reader in sequence has read ahead
 /// soon: the disk may return something else. One question to the kernel where all are there.
-async fn forget_evicted<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, from: u32, to: u32) -> Result<(), StorageError> {
+async fn forget_evicted<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset, from: u32, to: u32) -> StorageResult<()> {
     if !store.open.send_supported.get() {
         return Ok(());
     }
@@ -180,7 +180,7 @@ async fn found<D: Disk>(
     base: Offset,
     blocks: &[(u32, u32)],
     end: u32,
-) -> Result<Option<Vec<u32>>, StorageError> {
+) -> StorageResult<Option<Vec<u32>>> {
     let (Some((first, _)), Some((last, _))) = (blocks.first(), blocks.last()) else { return Ok(Some(Vec::new())) };
     let from = first * SUM_BLOCK_BYTES;
     let begun = scan::generation(log, base);
@@ -224,7 +224,7 @@ pub(crate) fn damaged<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Of
 }
 
 /// Makes sure that all of a segment's sums are known. Fine if the segment is gone.
-pub(crate) async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> Result<(), StorageError> {
+pub(crate) async fn load<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> StorageResult<()> {
     if missing_to(log, base).is_none() {
         return Ok(());
     }
@@ -257,7 +257,7 @@ async fn load_wanted<D: Disk>(
     log: &LogInner<D>,
     base: Offset,
     wanted: Wanted,
-) -> Result<Option<(SegmentSums, u32)>, StorageError> {
+) -> StorageResult<Option<(SegmentSums, u32)>> {
     let path = log.path(&name::sums_file(base));
     let rebuilt = || {
         store.damage.sidecars_rebuilt.update(|count| count + 1);
@@ -338,7 +338,7 @@ async fn complete<D: Disk>(
     sums: &mut SegmentSums,
     resume: u32,
     to: u32,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let (mut position, mut offset, mut window) = (resume, base, WINDOW_BYTES);
     while sums.end() < to {
         let size = log.state.borrow().segments.get(base).map_or(0, |s| s.size);
@@ -397,7 +397,7 @@ fn check_batches(bytes: &Bytes, base: Offset, next_offset: &mut Offset) -> Resul
 }
 
 /// Saves a segment's sidecar; durable with the next sync of the file system.
-pub(crate) async fn save<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> Result<(), StorageError> {
+pub(crate) async fn save<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> StorageResult<()> {
     match load(store, log, base).await {
         // An unreadable segment gets no checksum file; reads of it return the error.
         Err(error) if error.is_of_one_log() => {

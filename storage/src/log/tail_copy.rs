@@ -7,7 +7,7 @@ use coreline_wire::ids::Offset;
 use super::Log;
 use super::shard_logs::ShardLogs;
 use crate::data_dir::tails::{FIRST_WORDS, Tail};
-use crate::error::{IoError, StorageError};
+use crate::error::{IoError, StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, OpenMode, padded};
 
 /// Bytes that are read at once. Many logs of a shard may be copied at the same time.
@@ -93,22 +93,22 @@ struct Writer<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> Writer<'a, D> {
-    async fn create(store: &'a ShardLogs<D>, path: &Path, first: Vec<u8>) -> Result<Writer<'a, D>, StorageError> {
+    async fn create(store: &'a ShardLogs<D>, path: &Path, first: Vec<u8>) -> StorageResult<Writer<'a, D>> {
         Ok(Writer { disk: &store.disk, file: store.disk.open(path, OpenMode::CreateNew).await?, written: 0, waiting: first })
     }
 
-    async fn add(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
+    async fn add(&mut self, bytes: &[u8]) -> StorageResult<()> {
         self.waiting.extend_from_slice(bytes);
         self.write(self.waiting.len() - self.waiting.len() % self.disk.alignment()).await
     }
 
-    async fn finish(mut self) -> Result<(), StorageError> {
+    async fn finish(mut self) -> StorageResult<()> {
         self.write(self.waiting.len()).await?;
         self.file.truncate(self.written).await?;
         Ok(self.file.sync().await?)
     }
 
-    async fn write(&mut self, bytes: usize) -> Result<(), StorageError> {
+    async fn write(&mut self, bytes: usize) -> StorageResult<()> {
         if bytes > 0 {
             self.file.write_at(padded(self.disk, &self.waiting[..bytes]), self.written).await?;
             self.waiting.drain(..bytes);

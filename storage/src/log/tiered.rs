@@ -14,7 +14,7 @@ use super::shard_logs::ShardLogs;
 use super::write::segment_writer::segment_file;
 use super::{Log, index_loader};
 use crate::data_dir::lost;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
 use crate::segment::name;
 
@@ -51,13 +51,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// The bytes of the batches from this offset on, and at most `index.interval.bytes` more. May read an index.
-    pub async fn bytes_from(&self, offset: Offset) -> Result<u64, StorageError> {
+    pub async fn bytes_from(&self, offset: Offset) -> StorageResult<u64> {
         let _reading = self.begin_read().await;
         Ok(self.ranges_from(offset).await?.iter().map(|range| u64::from(range.to - range.from)).sum())
     }
 
     /// Where those bytes are, in order. The first range begins with a batch.
-    pub(super) async fn ranges_from(&self, offset: Offset) -> Result<Vec<SegmentRange>, StorageError> {
+    pub(super) async fn ranges_from(&self, offset: Offset) -> StorageResult<Vec<SegmentRange>> {
         let is_inside = |segment: &&crate::segment::Segment| segment.base_offset < offset && offset < segment.next_offset;
         let split = self.0.state.borrow().segments.floor(offset).filter(is_inside).map(|segment| segment.base_offset);
         if let Some(base) = split {
@@ -93,7 +93,7 @@ impl<D: Disk> Log<D> {
 
     /// Copies the segments with records from this offset on to a new folder of `lost/`, durably, and returns that. Damaged bytes are
     /// copied as they are. The log must not be appended to or cut meanwhile.
-    pub async fn copy_to_lost(&self, offset: Offset) -> Result<PathBuf, StorageError> {
+    pub async fn copy_to_lost(&self, offset: Offset) -> StorageResult<PathBuf> {
         let _reading = self.begin_read().await;
         let store = self.0.store()?;
         let segments = {
@@ -121,7 +121,7 @@ impl<D: Disk> Log<D> {
         Ok(folder)
     }
 
-    async fn copy_segment(&self, store: &ShardLogs<D>, base: Offset, size: u32, folder: &Path) -> Result<(), StorageError> {
+    async fn copy_segment(&self, store: &ShardLogs<D>, base: Offset, size: u32, folder: &Path) -> StorageResult<()> {
         let copy = store.disk.open(&folder.join(name::log_file(base)), OpenMode::CreateNew).await?;
         for from in (0..size).step_by(COPY_BYTES as usize) {
             let to = size.min(from + COPY_BYTES);
@@ -135,7 +135,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Bytes of a segment as they are, also if they are damaged.
-    pub(super) async fn read_unchecked(&self, store: &ShardLogs<D>, base: Offset, range: Range<u32>) -> Result<Bytes, StorageError> {
+    pub(super) async fn read_unchecked(&self, store: &ShardLogs<D>, base: Offset, range: Range<u32>) -> StorageResult<Bytes> {
         match scan::read_raw(store, &self.0, base, range.start, range.end).await {
             // The file is too short, or its last block is damaged.
             Err(StorageError::Corrupt { .. }) => {

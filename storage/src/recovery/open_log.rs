@@ -10,7 +10,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use crate::checkpoint::table::{CheckpointEntry, SavedProducers};
 use crate::cleaner::compaction::swap;
 use crate::config::LogConfig;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, list_if_present};
 use crate::log::Log;
 use crate::log::producer_state::ProducerTable;
@@ -29,7 +29,7 @@ pub(crate) async fn open_log<D: Disk>(
     entry: Option<CheckpointEntry>,
     listed: Option<Vec<(Offset, u64)>>,
     config: LogConfig,
-) -> Result<Log<D>, StorageError> {
+) -> StorageResult<Log<D>> {
     let dir = store.dir.partition(tp);
     let known = entry.is_some();
     let mut files = match listed {
@@ -97,7 +97,7 @@ fn order_segments(
     known: bool,
     files: Vec<(Offset, u64)>,
     emptied: &[Offset],
-) -> Result<SegmentSet, StorageError> {
+) -> StorageResult<SegmentSet> {
     let point = entry.point;
     let damaged = |base: Offset, why: String| StorageError::corrupt(&dir.join(name::log_file(base)), None, why);
     if !known && let Some((base, size)) = files.iter().find(|(_, size)| *size > 0) {

@@ -16,7 +16,7 @@ use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, CheckpointFile,
 use crate::cleaner::compaction::swap;
 use crate::cleaner::cut;
 use crate::data_dir::{DataDir, JournalId};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{DirEntry, Disk};
 use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
 use crate::log::producers_file;
@@ -85,7 +85,7 @@ pub async fn recover<D: Disk>(
     dir: &DataDir,
     exists: &dyn Fn(TopicPartition) -> bool,
     now_ms: i64,
-) -> Result<RecoveryReport, StorageError> {
+) -> StorageResult<RecoveryReport> {
     recover_without(disk, dir, exists, &|_| false, now_ms).await
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn recover_without<D: Disk>(
     exists: &dyn Fn(TopicPartition) -> bool,
     is_away: &dyn Fn(TopicPartition) -> bool,
     now_ms: i64,
-) -> Result<RecoveryReport, StorageError> {
+) -> StorageResult<RecoveryReport> {
     for path in [dir.root(), &dir.journals(), &dir.topics(), &checkpoint_dir(dir)] {
         disk.create_dir(path).await?;
     }
@@ -219,7 +219,7 @@ async fn finish_cuts<D: Disk>(
     dir: &DataDir,
     merged: &CheckpointTable,
     is_away: &dyn Fn(TopicPartition) -> bool,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let unfinished = merged.iter().filter(|(tp, entry)| entry.has_unfinished_cut() && !is_away(**tp) && !planted!(CutNotFinished));
     let work = unfinished.map(async |(tp, entry)| match cut::files::trim(disk, &dir.partition(*tp), entry).await {
         // The partition was deleted, or opening its log reports what is missing.
@@ -231,7 +231,7 @@ async fn finish_cuts<D: Disk>(
 
 /// In place of [`recover`] for a directory that `DataDir::open_or_format` has formatted in this very process: there is nothing to read, so
 /// nothing that a sync would have to make trustworthy first. Syncing a whole file system waits for what other programs have written.
-pub async fn begin_empty<D: Disk>(disk: &D, dir: &DataDir) -> Result<RecoveryReport, StorageError> {
+pub async fn begin_empty<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<RecoveryReport> {
     let (mut base, table) = CheckpointFile::open(disk, dir, BASE_NAME).await?;
     assert!(table.is_none(), "a directory formatted by this process has no checkpoint yet");
     let content = table::encode(&base.head(1, Vec::new()), std::iter::empty());
@@ -282,7 +282,7 @@ impl Coverage {
 
     /// Refuses tables that are older than a journal: it was opened after a newer base, knows a newer table of its own, or has given up
     /// frames that no table makes no longer needed.
-    pub(crate) fn check(&self, dir: &DataDir, id: JournalId, replayed: &ReplayReport) -> Result<(), StorageError> {
+    pub(crate) fn check(&self, dir: &DataDir, id: JournalId, replayed: &ReplayReport) -> StorageResult<()> {
         let tables = checkpoint_dir(dir);
         let (path, newest, why) = if replayed.base_table > self.base {
             let newest = format!("was opened after table {}", replayed.base_table);
@@ -327,11 +327,11 @@ struct Tables {
 }
 
 /// What the tables of a directory say together.
-pub(crate) async fn merged_table<D: Disk>(disk: &D, dir: &DataDir) -> Result<CheckpointTable, StorageError> {
+pub(crate) async fn merged_table<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<CheckpointTable> {
     Ok(read_tables(disk, dir).await?.merged)
 }
 
-async fn read_tables<D: Disk>(disk: &D, dir: &DataDir) -> Result<Tables, StorageError> {
+async fn read_tables<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Tables> {
     let (base, base_table) = CheckpointFile::open(disk, dir, BASE_NAME).await?;
     let journals = dir.list_journals(disk).await?;
     if base_table.is_none() && !journals.is_empty() {
@@ -391,7 +391,7 @@ async fn replay_journal<D: Disk>(
     merged: &CheckpointTable,
     sorted: &mut Sorted<'_>,
     report: &mut RecoveryReport,
-) -> Result<ReplayReport, StorageError> {
+) -> StorageResult<ReplayReport> {
     let mut visit = |frame: FrameId, header: EntryHeader, data: &Bytes| {
         let entry = merged.get(&header.partition);
         sorted.take(&header, data, entry, coverage.is_void(id, frame, entry), report);
@@ -432,7 +432,7 @@ async fn copy_entries<D: Disk>(
     (id, coverage): (JournalId, &Coverage),
     merged: &CheckpointTable,
     is_wanted: &dyn Fn(TopicPartition) -> bool,
-) -> Result<Deferrals, StorageError> {
+) -> StorageResult<Deferrals> {
     let mut sorted = Sorted::new(is_wanted, is_wanted, disk.alignment() as u32);
     replay_journal((disk, dir), (id, coverage), merged, &mut sorted, &mut RecoveryReport::default()).await?;
     Ok(sorted.deferrals)
@@ -443,7 +443,7 @@ pub(crate) async fn placed_segments<D: Disk>(
     disk: &D,
     dir: &DataDir,
     is_wanted: &dyn Fn(TopicPartition) -> bool,
-) -> Result<BTreeMap<TopicPartition, BTreeSet<Offset>>, StorageError> {
+) -> StorageResult<BTreeMap<TopicPartition, BTreeSet<Offset>>> {
     let Tables { merged, coverage, .. } = read_tables(disk, dir).await?;
     let mut all = Deferrals::default();
     for id in dir.list_journals(disk).await? {
@@ -463,7 +463,7 @@ async fn list_all<D: Disk>(
     (left_alone, odd): (&BTreeSet<TopicPartition>, &BTreeSet<TopicPartition>),
     generation: u64,
     report: &mut RecoveryReport,
-) -> Result<Vec<PathBuf>, StorageError> {
+) -> StorageResult<Vec<PathBuf>> {
     let mut stale_snapshots = Vec::new();
     let known: Vec<(TopicPartition, &CheckpointEntry)> =
         merged.iter().filter(|(tp, _)| !left_alone.contains(tp)).map(|(tp, entry)| (*tp, entry)).collect();
@@ -508,7 +508,7 @@ async fn settle_compaction<D: Disk>(
     dir: &Path,
     files: Vec<DirEntry>,
     report: &mut RecoveryReport,
-) -> Result<Vec<DirEntry>, StorageError> {
+) -> StorageResult<Vec<DirEntry>> {
     if !swap::settle(disk, dir, &files).await? {
         return Ok(files);
     }
@@ -525,7 +525,7 @@ async fn segments_of<D: Disk>(
     entry: &CheckpointEntry,
     generation: u64,
     report: &mut RecoveryReport,
-) -> Result<Vec<(Offset, u64)>, StorageError> {
+) -> StorageResult<Vec<(Offset, u64)>> {
     let (point, mut segments) = (entry.point, Vec::new());
     for file in files {
         let path = dir.partition(tp).join(&file.name);

@@ -12,7 +12,7 @@ use futures_util::stream::StreamExt;
 
 use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint, SavedProducers};
 use crate::data_dir::DataDir;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
 use crate::log::producers_file::{load_producers, save_producers};
 use crate::recovery::journal_end::{journal_cut, log_continues};
@@ -37,7 +37,7 @@ pub(crate) async fn put_back_all<D: Disk>(
     redos: &mut BTreeMap<TopicPartition, Redo>,
     (now_ms, generation): (i64, u64),
     report: &mut RecoveryReport,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let mut work = Vec::new();
     for (tp, redo) in redos.iter_mut() {
         // No table and no folder is left of a removed log, but a journal has its last batches, and the metadata may not be current yet.
@@ -84,7 +84,7 @@ async fn set_aside<D: Disk>(
     generation: u64,
     error: StorageError,
     notes: &mut Vec<String>,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let path = dir.join(name::cut_file(redo.start().segment_base, generation));
     let content: Vec<u8> = redo.segments().iter().flat_map(|segment| &segment.batches).flatten().copied().collect();
     disk.create_dir(dir).await?;
@@ -120,7 +120,7 @@ async fn put_back<D: Disk>(
     redo: &mut Redo,
     now_ms: i64,
     notes: &mut Vec<String>,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     disk.create_dir(dir).await?;
     let mut producers = match load_producers(disk, dir, &entry.producers).await {
         Ok(producers) => producers,
@@ -199,7 +199,7 @@ async fn put_back<D: Disk>(
 }
 
 /// Refuses to cut off what a journal has given to the last segment and does not have any more.
-async fn check_end<D: Disk>(disk: &D, (dir, journals): (&Path, &Path), redo: &Redo) -> Result<(), StorageError> {
+async fn check_end<D: Disk>(disk: &D, (dir, journals): (&Path, &Path), redo: &Redo) -> StorageResult<()> {
     let end = redo.end();
     let path = dir.join(name::log_file(end.segment_base));
     let size = match disk.open(&path, OpenMode::Read).await {
@@ -214,7 +214,7 @@ async fn check_end<D: Disk>(disk: &D, (dir, journals): (&Path, &Path), redo: &Re
 }
 
 /// Removes what was written of loose batches. Without their anchor, a later start would take them for records that a journal has lost.
-async fn remove_leftovers<D: Disk>(disk: &D, dir: &Path, end: RecoveryPoint) -> Result<(), StorageError> {
+async fn remove_leftovers<D: Disk>(disk: &D, dir: &Path, end: RecoveryPoint) -> StorageResult<()> {
     let size = u64::from(end.position).next_multiple_of(disk.alignment() as u64);
     for file in disk.list_dir(dir).await? {
         let path = dir.join(&file.name);
@@ -230,7 +230,7 @@ async fn remove_leftovers<D: Disk>(disk: &D, dir: &Path, end: RecoveryPoint) -> 
 }
 
 /// Refuses a file that ends before its placed bytes do. They have no other copy, so their blocks are never written again.
-async fn check_placed<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, end: u32) -> Result<(), StorageError> {
+async fn check_placed<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, end: u32) -> StorageResult<()> {
     let path = dir.join(name::log_file(segment.base_offset));
     let file = disk.open(&path, OpenMode::ReadWrite).await?;
     let size = file.size().await?;
@@ -247,13 +247,7 @@ async fn check_placed<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, end:
 }
 
 /// Writes the bytes of one segment in place; `head` is what stands before them in their first block, when the journal has it.
-async fn write_segment<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    segment: &RedoSegment,
-    head: Option<&[u8]>,
-    sealed: bool,
-) -> Result<(), StorageError> {
+async fn write_segment<D: Disk>(disk: &D, dir: &Path, segment: &RedoSegment, head: Option<&[u8]>, sealed: bool) -> StorageResult<()> {
     let path = dir.join(name::log_file(segment.base_offset));
     let file = match disk.open(&path, OpenMode::ReadWrite).await {
         Ok(file) => file,
@@ -315,7 +309,7 @@ async fn save_sums<D: Disk>(
     segment: &RedoSegment,
     saved: &SavedSums,
     next_offset: Offset,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let path = dir.join(name::sums_file(segment.base_offset));
     let known = segment.start.is_multiple_of(SUM_BLOCK_BYTES) || saved.prefix.is_some();
     let mut sums = if segment.start == 0 { SegmentSums::default() } else { SegmentSums::from_saved(saved, segment.start) };
@@ -353,7 +347,7 @@ fn take_into(mut out: &mut [u8], content: &mut VecDeque<Bytes>) {
 }
 
 /// Ends a file where its last batch does.
-async fn cut_to_size<D: Disk>(disk: &D, dir: &Path, point: RecoveryPoint) -> Result<(), StorageError> {
+async fn cut_to_size<D: Disk>(disk: &D, dir: &Path, point: RecoveryPoint) -> StorageResult<()> {
     let path = dir.join(name::log_file(point.segment_base));
     let file = disk.open(&path, OpenMode::ReadWrite).await?;
     let size = file.size().await?;

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::config::StoreConfig;
-use crate::error::{IoError, IoOp, StorageError};
+use crate::error::{IoError, IoOp, StorageError, StorageResult};
 use crate::io::{Disk, DiskSpace};
 use crate::space::budget::Claims;
 
@@ -240,7 +240,7 @@ impl SpaceGuard {
 
     /// An error of a full disk when there is no room for `bytes` beside what was accepted and not written yet. For what takes room to free
     /// more of it: it leaves the reserve alone while clients are served, and once they are refused only a file of the journal.
-    pub(crate) async fn check_for<D: Disk>(&self, disk: &D, config: &StoreConfig, dir: &Path, bytes: u64) -> Result<(), StorageError> {
+    pub(crate) async fn check_for<D: Disk>(&self, disk: &D, config: &StoreConfig, dir: &Path, bytes: u64) -> StorageResult<()> {
         let reserve = |space: DiskSpace| match self.is_low() || self.without_reserve.get() {
             true => config.journal_file_bytes,
             false => Marks::new(config.free_bytes_min, None, space.total).min.max(config.journal_file_bytes),

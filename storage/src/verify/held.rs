@@ -13,7 +13,7 @@ use coreline_wire::record::{Origin, RawBatch};
 use super::{Fate, Finding, Item, Severity, Visitor, of_error};
 use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint};
 use crate::data_dir::{DataDir, JournalId};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, OfflineDisk, OpenMode};
 use crate::journal::{self, EntryHeader, FrameId, ReplayEnd, ReplayReport};
 use crate::recovery::deferred::Deferred;
@@ -108,7 +108,7 @@ async fn bytes_of(
     path: &Path,
     segment: &RedoSegment,
     batches: impl Iterator<Item = &RedoBatch>,
-) -> Result<Vec<Result<Bytes, StorageError>>, StorageError> {
+) -> StorageResult<Vec<StorageResult<Bytes>>> {
     let Some(rest) = segment.after_placed() else { return Ok(segment.batches.iter().cloned().map(Ok).collect()) };
     let from = segment.start.min(rest.start);
     let mut bytes = disk.open(path, OpenMode::Read).await?.read_at(u64::from(from), (rest.start - from) as usize).await?;

@@ -17,7 +17,7 @@ use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, Check
 use crate::cleaner::compaction::swap::{self, Exchange, SwapContent};
 use crate::data_dir::{DataDir, JournalId};
 use crate::disks::staging;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{DirEntry, Disk, OfflineDisk};
 use crate::journal::EntryHeader;
 use crate::log::producer_state::ProducerTable;
@@ -233,7 +233,7 @@ impl Visitor for NoFindings<'_> {
 }
 
 /// Verifies the whole directory. Fails only if the directory itself cannot be read.
-pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), StorageError> {
+pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> StorageResult<()> {
     let disk = OfflineDisk;
     if let Err(error) = dir.read_meta(&disk).await.and_then(|meta| match meta {
         Some(_) => Ok(()),
@@ -282,7 +282,7 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(), Storag
 }
 
 /// Merges all tables, with newer entries replacing older ones. Also returns how far they cover the journals.
-async fn tables(disk: &OfflineDisk, dir: &DataDir, visitor: &mut dyn Visitor) -> Result<(CheckpointTable, Option<Coverage>), StorageError> {
+async fn tables(disk: &OfflineDisk, dir: &DataDir, visitor: &mut dyn Visitor) -> StorageResult<(CheckpointTable, Option<Coverage>)> {
     let mut read = Vec::new();
     let mut files = Vec::new();
     let mut alone = Vec::new();

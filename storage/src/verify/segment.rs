@@ -11,7 +11,7 @@ use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 use super::held::Head;
 use super::{Finding, Item, SegmentSummary, Severity, Visitor, of_error};
 use crate::checkpoint::table::CheckpointEntry;
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::{Disk, DiskFile, OfflineDisk, OpenMode};
 use crate::log::sums::UNKNOWN_OFFSET;
 use crate::segment::offset_index::OffsetIndex;
@@ -71,7 +71,7 @@ pub(super) async fn walk(
 
 /// Reads the batches of a single segment file in any directory, up to the last complete one; zeros may follow it. Ignores the checkpoint,
 /// the journal and the checksums.
-pub async fn walk_file(path: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) -> Result<(), StorageError> {
+pub async fn walk_file(path: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) -> StorageResult<()> {
     let disk = OfflineDisk;
     let file = disk.open(path, OpenMode::Read).await?;
     let size = file.size().await?;
@@ -191,7 +191,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Reports a last block that differs from the journal's copy.
-    async fn last_block(&self, file: &<OfflineDisk as Disk>::File, visitor: &mut dyn Visitor) -> Result<(), StorageError> {
+    async fn last_block(&self, file: &<OfflineDisk as Disk>::File, visitor: &mut dyn Visitor) -> StorageResult<()> {
         let Some(head) = self.head else { return Ok(()) };
         if file.read_at(head.start, head.bytes.len()).await? != head.bytes {
             let why = "checksum mismatch in the last block; the next start restores it from the journal";
@@ -201,7 +201,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Bytes of the segment as they will be after the next start.
-    async fn bytes(&self, file: &<OfflineDisk as Disk>::File, position: u64, len: usize) -> Result<Vec<u8>, StorageError> {
+    async fn bytes(&self, file: &<OfflineDisk as Disk>::File, position: u64, len: usize) -> StorageResult<Vec<u8>> {
         let mut bytes = file.read_at(position, len).await?;
         if let Some(head) = self.head {
             head.lay_over(&mut bytes, position, len);
@@ -248,7 +248,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Compares the blocks with the checksum file and with the checksums in the checkpoint. Returns the number of compared blocks.
-    async fn blocks(&self, file: &<OfflineDisk as Disk>::File, visitor: &mut dyn Visitor) -> Result<u64, StorageError> {
+    async fn blocks(&self, file: &<OfflineDisk as Disk>::File, visitor: &mut dyn Visitor) -> StorageResult<u64> {
         let sums_file = self.sums.clone();
         let sidecar = match self.disk.read_file(&self.dir.join(&sums_file), SUMS_FILE_BYTES_MAX).await? {
             None => None,
@@ -401,7 +401,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Reads at least `len` bytes at a position, or more to fill the window; fewer at the end.
-    async fn read(&self, file: &<OfflineDisk as Disk>::File, position: u64, len: usize) -> Result<Bytes, StorageError> {
+    async fn read(&self, file: &<OfflineDisk as Disk>::File, position: u64, len: usize) -> StorageResult<Bytes> {
         let want = (len.max(WINDOW_BYTES) as u64).min(self.limit - position) as usize;
         Ok(self.bytes(file, position, want).await?.into())
     }

@@ -26,7 +26,7 @@ use coreline_wire::ids::Offset;
 use super::Cleaner;
 use super::setbacks::Chore;
 use crate::cleaner::retention::first_timestamp;
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::log::cut::Cuts;
 use crate::log::moving::Stage;
@@ -75,7 +75,7 @@ pub struct CompactionReport {
 impl<D: Disk> Cleaner<D> {
     /// Makes one pass over the log that needs it most, as of `now_ms` (wall clock); `None` when none is due. A log that cannot be read or
     /// written is tried again later (`setbacks.rs`).
-    pub(crate) async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> Result<Option<CompactionReport>, StorageError> {
+    pub(crate) async fn compact_next(&self, now_ms: i64, config: &CompactionConfig) -> StorageResult<Option<CompactionReport>> {
         let store = &self.logs;
         let Some((log, dirty, cuts)) = find_dirtiest(self, now_ms).await? else { return Ok(None) };
         if !log.state.borrow().cuts.none_since(cuts) || log.moving.stage() != Stage::Resting {
@@ -107,7 +107,7 @@ impl<D: Disk> Cleaner<D> {
 type Candidate<D> = (Rc<LogInner<D>>, Dirty, Cuts);
 
 /// The log with the largest dirty share among those that are due and had no turn yet; then they all may have another.
-async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Option<Candidate<D>>, StorageError> {
+async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> StorageResult<Option<Candidate<D>>> {
     let store = &cleaner.logs;
     let (mut best, mut others): (Option<Candidate<D>>, bool) = (None, false);
     for (index, log) in store.snapshot().values().enumerate() {
@@ -150,7 +150,7 @@ async fn find_dirtiest<D: Disk>(cleaner: &Cleaner<D>, now_ms: i64) -> Result<Opt
     Ok(best)
 }
 
-async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cuts: Cuts, now_ms: i64) -> Result<Option<Dirty>, StorageError> {
+async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cuts: Cuts, now_ms: i64) -> StorageResult<Option<Dirty>> {
     let was_cut = || !log.state.borrow().cuts.none_since(cuts);
     let known = log.state.borrow().cleaned_to;
     let cleaned_to = match known {

@@ -20,7 +20,7 @@ use super::swap::{self, NewSegment, SwapFile};
 use super::{CompactionConfig, CompactionReport, facts};
 use crate::cleaner::Cleaner;
 use crate::cleaner::pace::{Credit, Work};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::moving::Stage;
 use crate::log::read::scan;
@@ -34,7 +34,7 @@ pub(super) async fn run<D: Disk>(
     dirty: Dirty,
     now_ms: i64,
     config: &CompactionConfig,
-) -> Result<Option<CompactionReport>, StorageError> {
+) -> StorageResult<Option<CompactionReport>> {
     // Producers may not have been read since the start.
     load::load(&cleaner.logs, log).await?;
     if dirty.end > log.state.borrow().last_stable_offset() {
@@ -256,7 +256,7 @@ impl<'a, D: Disk> Throttle<'a, D> {
     }
 
     /// Waits until `bytes` more may be read or written. `Closed` if the shard is shutting down.
-    async fn spend(&mut self, bytes: usize) -> Result<(), StorageError> {
+    async fn spend(&mut self, bytes: usize) -> StorageResult<()> {
         while let Err(wait) = self.take_share(bytes as u64) {
             self.wait(wait.min(WAIT_STEP)).await?;
         }
@@ -279,7 +279,7 @@ impl<'a, D: Disk> Throttle<'a, D> {
     }
 
     /// Sleeps in short steps, so that a stop is not kept waiting.
-    async fn wait(&self, mut left: Duration) -> Result<(), StorageError> {
+    async fn wait(&self, mut left: Duration) -> StorageResult<()> {
         loop {
             // A log that passes to another shard is not served until the pass has ended.
             if self.cleaner.is_stopped() || self.log.moving.stage() >= Stage::Held {

@@ -17,7 +17,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 use super::filter::PlacedBatch;
 use super::plan::SegmentFacts;
 use crate::cleaner::Cleaner;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{DirEntry, Disk, DiskBuffer, DiskFile, IoOp, OpenMode, padded};
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, index_loader, sums};
@@ -73,7 +73,7 @@ impl<D: Disk> NewSegment<D> {
         generation: u64,
         bytes: &[u8],
         batches: &[PlacedBatch],
-    ) -> Result<(), StorageError> {
+    ) -> StorageResult<()> {
         if batches.is_empty() {
             return Ok(());
         }
@@ -96,7 +96,7 @@ impl<D: Disk> NewSegment<D> {
         Ok(())
     }
 
-    async fn create(&mut self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> Result<(), StorageError> {
+    async fn create(&mut self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> StorageResult<()> {
         if self.file.is_none() {
             let path = log.path(&name::compacted_file(self.base_offset, generation));
             // One of an earlier try that ended early.
@@ -107,7 +107,7 @@ impl<D: Disk> NewSegment<D> {
     }
 
     /// Makes its file although nothing is in it.
-    pub(super) async fn finish_empty(&mut self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> Result<(), StorageError> {
+    pub(super) async fn finish_empty(&mut self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> StorageResult<()> {
         self.create(store, log, generation).await?;
         match &self.file {
             Some(file) => store.poison.guard_unless_full(file.sync().await),
@@ -116,7 +116,7 @@ impl<D: Disk> NewSegment<D> {
     }
 
     /// Writes the rest and makes it durable. False when there is nothing: no file then.
-    pub(super) async fn finish(&mut self, store: &ShardLogs<D>) -> Result<bool, StorageError> {
+    pub(super) async fn finish(&mut self, store: &ShardLogs<D>) -> StorageResult<bool> {
         if self.size == 0 {
             return Ok(false);
         }
@@ -132,7 +132,7 @@ impl<D: Disk> NewSegment<D> {
         Ok(true)
     }
 
-    async fn write(&mut self, store: &ShardLogs<D>, bytes: usize) -> Result<(), StorageError> {
+    async fn write(&mut self, store: &ShardLogs<D>, bytes: usize) -> StorageResult<()> {
         let buffer = padded(&store.disk, &self.pending[..bytes]);
         let written = buffer.len() as u64;
         if let Some(file) = &self.file {
@@ -145,7 +145,7 @@ impl<D: Disk> NewSegment<D> {
 
     /// Writes its checksums beside it: from the exchange on they say what its file must hold, also when a crash comes before they have
     /// their place.
-    async fn write_sums(&self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> Result<(), StorageError> {
+    async fn write_sums(&self, store: &ShardLogs<D>, log: &LogInner<D>, generation: u64) -> StorageResult<()> {
         let Some(sums) = self.sums.encode(self.base_offset, self.next_offset, self.size).filter(|_| self.size > 0) else { return Ok(()) };
         let path = log.path(&name::compacted_sums_file(self.base_offset, generation));
         store.poison.guard_unless_full(store.disk.write_file(&path, &sign(sums, log.tp)).await)
@@ -223,7 +223,7 @@ pub(super) struct SwapFile {
 
 impl SwapFile {
     /// Opens it; without content when no compaction ever finished.
-    pub(super) async fn open<D: Disk>(disk: &D, dir: &Path) -> Result<SwapFile, StorageError> {
+    pub(super) async fn open<D: Disk>(disk: &D, dir: &Path) -> StorageResult<SwapFile> {
         let (file, snapshot) = SnapshotFile::open(disk, dir, NAME, KIND, VERSION, CONTENT_BYTES_MAX).await?;
         let Some(snapshot) = snapshot else {
             return Ok(SwapFile { file, content: SwapContent::default(), damaged: None, older_damaged: None });
@@ -246,7 +246,7 @@ pub(super) async fn exchange<D: Disk>(
     sources: &[SegmentFacts],
     new: Vec<NewSegment<D>>,
     cleaned_to: Offset,
-) -> Result<bool, StorageError> {
+) -> StorageResult<bool> {
     let store = &cleaner.logs;
     // Neither a checkpoint nor a removal of segments while this continues.
     let _lock = cleaner.checkpoints.lock().await;
@@ -319,7 +319,7 @@ pub(super) async fn exchange<D: Disk>(
 }
 
 /// Steps 3 and 4, but for the last flush; repeatable.
-async fn apply<D: Disk>(disk: &D, dir: &Path, generation: u64, content: &SwapContent) -> Result<(), StorageError> {
+async fn apply<D: Disk>(disk: &D, dir: &Path, generation: u64, content: &SwapContent) -> StorageResult<()> {
     let mut staged = Vec::new();
     for file in disk.list_dir(dir).await? {
         let Some(base) = name::base_of(&file.name).filter(|base| content.old.binary_search(base).is_ok()) else { continue };
@@ -350,7 +350,7 @@ async fn apply<D: Disk>(disk: &D, dir: &Path, generation: u64, content: &SwapCon
 }
 
 /// Removes the files of a pass that ended early.
-pub(super) async fn discard<D: Disk>(cleaner: &Cleaner<D>, log: &LogInner<D>) -> Result<(), StorageError> {
+pub(super) async fn discard<D: Disk>(cleaner: &Cleaner<D>, log: &LogInner<D>) -> StorageResult<()> {
     let store = &cleaner.logs;
     let _lock = cleaner.checkpoints.lock().await;
     // After a failure of the device it is not known which files count: the next start finds out.
@@ -368,7 +368,7 @@ pub(super) async fn discard<D: Disk>(cleaner: &Cleaner<D>, log: &LogInner<D>) ->
 
 /// Prepares the file `compaction` for a cut after which the log ends at `end`, in the segment `base`. New records are not compacted yet,
 /// and a new segment must not count as a replaced one with the same base offset. The result is also right for the log before the cut.
-pub(crate) async fn forget_from<D: Disk>(store: &ShardLogs<D>, dir: &Path, base: Offset, end: Offset) -> Result<(), StorageError> {
+pub(crate) async fn forget_from<D: Disk>(store: &ShardLogs<D>, dir: &Path, base: Offset, end: Offset) -> StorageResult<()> {
     let SwapFile { mut file, content, .. } = SwapFile::open(&store.disk, dir).await?;
     let is_replaced = |old: &Offset| *old >= base && content.new.binary_search(old).is_err();
     if content.cleaned_to <= end && !content.old.iter().any(is_replaced) {
@@ -382,7 +382,7 @@ pub(crate) async fn forget_from<D: Disk>(store: &ShardLogs<D>, dir: &Path, base:
 }
 
 /// Writes the file `compaction`.
-async fn commit<D: Disk>(store: &ShardLogs<D>, file: &mut SnapshotFile, content: &SwapContent) -> Result<(), StorageError> {
+async fn commit<D: Disk>(store: &ShardLogs<D>, file: &mut SnapshotFile, content: &SwapContent) -> StorageResult<()> {
     file.write(&store.disk, VERSION, &content.encode()).await.inspect_err(|error| {
         // Before the rename nothing has changed; after a failed rename it is unknown what a restart finds.
         let before_rename = matches!(error, StorageError::Io(e) if e.is_disk_full() && matches!(e.op, IoOp::Open | IoOp::Write));
@@ -393,13 +393,13 @@ async fn commit<D: Disk>(store: &ShardLogs<D>, file: &mut SnapshotFile, content:
 }
 
 /// Offset below which compactions have seen every record; 0 when there was none.
-pub(super) async fn cleaned_to<D: Disk>(disk: &D, dir: &Path) -> Result<Offset, StorageError> {
+pub(super) async fn cleaned_to<D: Disk>(disk: &D, dir: &Path) -> StorageResult<Offset> {
     Ok(SwapFile::open(disk, dir).await?.content.cleaned_to)
 }
 
 /// Those of some empty segments in which the newest compaction has left nothing. Of one with records there were checksums before it took
 /// its place.
-pub(crate) async fn emptied<D: Disk>(disk: &D, dir: &Path, tp: TopicPartition, empty: Vec<Offset>) -> Result<Vec<Offset>, StorageError> {
+pub(crate) async fn emptied<D: Disk>(disk: &D, dir: &Path, tp: TopicPartition, empty: Vec<Offset>) -> StorageResult<Vec<Offset>> {
     let mut emptied = Vec::new();
     if empty.is_empty() {
         return Ok(emptied);
@@ -430,7 +430,7 @@ pub(crate) struct Exchange {
 }
 
 /// Reads what there is about exchanges; `None` when nothing is. `Corrupt` when it is not known which files count.
-pub(crate) async fn read_exchange<D: Disk>(disk: &D, dir: &Path, files: &[DirEntry]) -> Result<Option<Exchange>, StorageError> {
+pub(crate) async fn read_exchange<D: Disk>(disk: &D, dir: &Path, files: &[DirEntry]) -> StorageResult<Option<Exchange>> {
     let kept = files.iter().any(|f| f.name == "compaction.a" || f.name == "compaction.b");
     let staged: Vec<(String, u64)> = files
         .iter()
@@ -462,7 +462,7 @@ pub(crate) async fn read_exchange<D: Disk>(disk: &D, dir: &Path, files: &[DirEnt
 }
 
 /// Finishes or undoes what a crash has interrupted, before a log is opened. True when files have changed.
-pub(crate) async fn settle<D: Disk>(disk: &D, dir: &Path, files: &[DirEntry]) -> Result<bool, StorageError> {
+pub(crate) async fn settle<D: Disk>(disk: &D, dir: &Path, files: &[DirEntry]) -> StorageResult<bool> {
     let Some(Exchange { generation, content, staged, unfinished, .. }) = read_exchange(disk, dir, files).await? else { return Ok(false) };
     if planted!(DecidedExchangeUndone) {
         for (name, _) in &staged {

@@ -6,7 +6,7 @@ use std::path::Path;
 use coreline_wire::ids::Position;
 
 use crate::checkpoint::table::{CheckpointEntry, RecoveryPoint, SavedProducers};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, IoResult, OpenMode, padded};
 use crate::log::index_loader::{self, IndexToSave};
 use crate::log::producer_state::ProducerTable;
@@ -22,7 +22,7 @@ const COPY_BYTES: u32 = 512 << 10;
 const ATTEMPTS_MAX: usize = 16;
 
 /// Makes sure that the index files of the point's segment cover nothing after it. Returns how far they reach.
-pub(super) async fn shorten_indexes<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> Result<u32, StorageError> {
+pub(super) async fn shorten_indexes<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> StorageResult<u32> {
     let base = point.segment_base;
     index_loader::ensure(store, log, base).await?;
     let shortened = {
@@ -47,7 +47,7 @@ pub(super) async fn shorten_indexes<D: Disk>(store: &ShardLogs<D>, log: &LogInne
 }
 
 /// Leaves exactly the whole blocks below the point in the checksum file of its segment.
-pub(super) async fn shorten_sums<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> Result<(), StorageError> {
+pub(super) async fn shorten_sums<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> StorageResult<()> {
     let (base, blocks) = (point.segment_base, point.position / SUM_BLOCK_BYTES);
     let (path, end) = (log.path(&name::sums_file(base)), blocks * SUM_BLOCK_BYTES);
     for _ in 0..ATTEMPTS_MAX {
@@ -69,7 +69,7 @@ pub(super) async fn shorten_sums<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
 }
 
 /// Copies the bytes below the point to a new file. Shortening the segment's own file would change pages that a socket may still send.
-pub(super) async fn copy<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> Result<(), StorageError> {
+pub(super) async fn copy<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> StorageResult<()> {
     let path = log.path(&name::kept_file(point.segment_base));
     store.check_space_for(&log.dir, u64::from(point.position)).await?;
     store.poison.guard_unless_full(store.disk.remove_file(&path).await)?;

@@ -22,7 +22,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use super::Cleaner;
 use crate::checkpoint::cycle::{unless_full, write_table};
 use crate::checkpoint::table::{CheckpointFile, SavedCut};
-use crate::error::{IoError, IoOp, StorageError};
+use crate::error::{IoError, IoOp, StorageError, StorageResult};
 use crate::io::Disk;
 use crate::journal::FrameId;
 use crate::log::cut::{Cut, CutQueue, CutRequest};
@@ -36,7 +36,7 @@ pub(crate) const LOGS_AT_ONCE: usize = 16;
 
 impl<D: Disk> Cleaner<D> {
     /// The background task: ends when the store closes, or when the device has failed.
-    pub(crate) async fn run_cuts(&self) -> Result<(), StorageError> {
+    pub(crate) async fn run_cuts(&self) -> StorageResult<()> {
         /// No request waits for a task that has ended or was dropped.
         struct Closer<'a, D: Disk>(&'a CutQueue<D>);
         impl<D: Disk> Drop for Closer<'_, D> {
@@ -74,7 +74,7 @@ impl<D: Disk> Cleaner<D> {
     }
 
     /// Answers the requests. After an error that concerns all of them, the unanswered ones are left in `requests`.
-    async fn cut_all(&self, file: &mut CheckpointFile, requests: &mut Vec<CutRequest<D>>) -> Result<(), StorageError> {
+    async fn cut_all(&self, file: &mut CheckpointFile, requests: &mut Vec<CutRequest<D>>) -> StorageResult<()> {
         let store = &*self.logs;
         store.poison.check()?;
         // These logs take no appends, so this frame is the last with entries of them. Once it is durable and reported, later appends get
@@ -130,7 +130,7 @@ impl<D: Disk> Cleaner<D> {
 }
 
 /// Brings a log's memory and files to the committed entry, and answers.
-async fn finish<D: Disk>(store: &ShardLogs<D>, request: CutRequest<D>, cut: Prepared) -> Result<(), StorageError> {
+async fn finish<D: Disk>(store: &ShardLogs<D>, request: CutRequest<D>, cut: Prepared) -> StorageResult<()> {
     let log = request.log.clone();
     if log.state.borrow().deleted {
         request.answer(Err(StorageError::Closed));

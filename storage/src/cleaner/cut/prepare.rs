@@ -10,7 +10,7 @@ use super::{files, producers};
 use crate::checkpoint::cycle::trim_sealed;
 use crate::checkpoint::table::{CheckpointEntry, RecoveryPoint, SavedCut, SavedProducers};
 use crate::cleaner::compaction::swap;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::cut::Cut;
 use crate::log::producer_state::ProducerTable;
@@ -37,12 +37,7 @@ pub(super) struct Prepared {
 }
 
 /// Prepares one cut. What it writes is durable with the next sync of the file system, and is also right for the uncut log.
-pub(super) async fn prepare<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &Rc<LogInner<D>>,
-    cut: Cut,
-    mark: SavedCut,
-) -> Result<Prepared, StorageError> {
+pub(super) async fn prepare<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cut: Cut, mark: SavedCut) -> StorageResult<Prepared> {
     let mut prepared = match cut {
         Cut::Reset(start) if log.has_tier.get() && start > Offset::ZERO => above_tier(start),
         Cut::Reset(start) => empty(start),
@@ -69,7 +64,7 @@ fn above_tier(start: Offset) -> Prepared {
     prepared
 }
 
-async fn truncated<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, offset: Offset) -> Result<Prepared, StorageError> {
+async fn truncated<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, offset: Offset) -> StorageResult<Prepared> {
     load::load(store, log).await?;
     let log_start = log.state.borrow().log_start;
     let (point, removed_from) =
@@ -96,7 +91,7 @@ async fn truncated<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, offset:
 }
 
 /// The end of the last batch below `offset`, in the segment of `offset`, and an offset from there up to the base of the next batch.
-async fn find<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, offset: Offset) -> Result<(RecoveryPoint, Offset), StorageError> {
+async fn find<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, offset: Offset) -> StorageResult<(RecoveryPoint, Offset)> {
     let base = log.state.borrow().segments.floor(offset).map(|s| s.base_offset).ok_or(StorageError::Closed)?;
     index_loader::ensure(store, log, base).await?;
     let (from, size) = {
@@ -127,7 +122,7 @@ async fn find<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, offset: Offset) 
 }
 
 /// The cut lies inside a segment, which becomes the active one.
-async fn keep_part<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> Result<Prepared, StorageError> {
+async fn keep_part<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> StorageResult<Prepared> {
     let RecoveryPoint { segment_base: base, position, offset } = point;
     let alignment = store.disk.alignment() as u32;
     let from = position - position % SUM_BLOCK_BYTES;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use coreline_wire::ids::{Offset, Position, ProducerId};
 
 use crate::checkpoint::table::{RecoveryPoint, SavedProducers};
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::log::producer_state::ProducerTable;
 use crate::log::producers_file::save_producers;
@@ -23,7 +23,7 @@ const SEARCH_BYTES_MAX: u64 = 64 << 20;
 const STEP_BYTES_MIN: u64 = 32 << 10;
 
 /// The producers of a log that ends at `point`.
-pub(super) async fn at<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> Result<ProducerTable, StorageError> {
+pub(super) async fn at<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: RecoveryPoint) -> StorageResult<ProducerTable> {
     let before = log.state.borrow().producers.clone();
     if planted!(ProducersNotCut) {
         return Ok(before);
@@ -62,7 +62,7 @@ async fn search<D: Disk>(
     (base, to): (Offset, u32),
     bytes: u32,
     wanted: &BTreeSet<ProducerId>,
-) -> Result<(ProducerTable, u32), StorageError> {
+) -> StorageResult<(ProducerTable, u32)> {
     index_loader::ensure(store, log, base).await?;
     let near = Position::from(to.saturating_sub(bytes));
     let from = log.state.borrow().segments.get(base).and_then(|s| s.index.offsets.floor_by_position(near)).map_or(0, |e| e.position);
@@ -85,7 +85,7 @@ pub(super) async fn save<D: Disk>(
     log: &LogInner<D>,
     table: &ProducerTable,
     end: Offset,
-) -> Result<SavedProducers, StorageError> {
+) -> StorageResult<SavedProducers> {
     // The snapshot of exactly this offset is right, and a file that the table names is never written again.
     if log.state.borrow().saved.producers.file() == Some(end) {
         return Ok(SavedProducers::File(end));

@@ -6,7 +6,7 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use super::scan::{generation, read_range, read_sound, scan};
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, sums};
@@ -35,7 +35,7 @@ pub(crate) async fn locate<D: Disk>(
     from: u32,
     to: u32,
     mut visit: impl FnMut(&Located) -> bool,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let begun = generation(log, base);
     let (mut position, mut next_offset, mut enough) = (from, base, false);
     loop {
@@ -86,7 +86,7 @@ async fn next_batch<D: Disk>(
     from: u32,
     to: u32,
     lowest: Offset,
-) -> Result<Option<(u32, Offset)>, StorageError> {
+) -> StorageResult<Option<(u32, Offset)>> {
     let Some(highest) = log.state.borrow().segments.get(base).map(|segment| segment.next_offset) else { return Ok(None) };
     let largest = log.config.borrow().max_message_bytes.max(BATCH_BYTES_MAX);
     let mut block = from;

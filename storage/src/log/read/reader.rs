@@ -12,7 +12,7 @@ use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, ScanHint, SegmentRange};
 use super::{locate, read_size, scan, uncached};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::shortage::IdleFiles;
 use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
@@ -178,7 +178,7 @@ async fn scan_for<D: Disk>(
     base: Offset,
     from: u32,
     request: &ReadRequest,
-) -> Result<Option<ScanHint>, StorageError> {
+) -> StorageResult<Option<ScanHint>> {
     let size = log.state.borrow().segments.get(base).map_or(0, |s| s.size);
     let mut batches: Vec<KnownBatch> = Vec::new();
     let (mut bytes, mut lost) = (0u32, None);
@@ -214,7 +214,7 @@ async fn segment_plan<D: Disk>(
     range: SegmentRange,
     next_offset: Offset,
     is_direct: bool,
-) -> Result<Option<ReadPlan>, StorageError> {
+) -> StorageResult<Option<ReadPlan>> {
     let SegmentRange { segment_base, from, to } = range;
     // Positions mean nothing any more once compaction has put another file in this one's place.
     let begun = scan::generation(log, segment_base);
@@ -274,7 +274,7 @@ pub(in crate::log) async fn send_file<D: Disk>(
     store: &ShardLogs<D>,
     log: &LogInner<D>,
     base: Offset,
-) -> Result<Option<Arc<SendFile>>, StorageError> {
+) -> StorageResult<Option<Arc<SendFile>>> {
     let key = (log.tp, base);
     if let Some(file) = store.open.files().send(key) {
         return Ok(Some(file));

@@ -6,7 +6,7 @@ use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, IoOp};
 use crate::log::shard_logs::ShardLogs;
 use crate::log::write::segment_writer::segment_file;
@@ -35,7 +35,7 @@ pub(crate) async fn read_range<D: Disk>(
     base: Offset,
     from: u32,
     to: u32,
-) -> Result<Option<Bytes>, StorageError> {
+) -> StorageResult<Option<Bytes>> {
     read(store, log, base, true, from, to).await
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn read_raw<D: Disk>(
     base: Offset,
     from: u32,
     to: u32,
-) -> Result<Option<Bytes>, StorageError> {
+) -> StorageResult<Option<Bytes>> {
     read(store, log, base, false, from, to).await
 }
 
@@ -62,7 +62,7 @@ async fn read<D: Disk>(
     checked: bool,
     from: u32,
     to: u32,
-) -> Result<Option<Bytes>, StorageError> {
+) -> StorageResult<Option<Bytes>> {
     let alignment = store.disk.alignment() as u32;
     // The caller's positions are of this generation: no other task ran in between.
     let (wanted, swaps) = (generation(log, base), log.swaps.get());
@@ -132,7 +132,7 @@ pub(crate) async fn scan<D: Disk>(
     from: u32,
     to: u32,
     mut visit: impl FnMut(&ScannedBatch) -> bool,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let begun = generation(log, base);
     let mut position = from;
     let mut window_bytes = WINDOW_BYTES_MIN;
@@ -176,7 +176,7 @@ pub(in crate::log) async fn read_sound<D: Disk>(
     base: Offset,
     from: u32,
     to: u32,
-) -> Result<Option<Bytes>, StorageError> {
+) -> StorageResult<Option<Bytes>> {
     match read_range(store, log, base, from, to).await {
         Err(StorageError::Corrupt { position: Some(at), .. }) if (u64::from(from) + HEADER_BYTES as u64..u64::from(to)).contains(&at) => {
             read_range(store, log, base, from, at as u32).await

@@ -12,7 +12,7 @@ use coreline_wire::record::{Compression, TimestampType};
 
 use super::locate::locate;
 use super::scan::{self, ScannedBatch};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, TimestampOffset, index_loader};
@@ -23,7 +23,7 @@ pub(in crate::log) async fn first_at_or_after<D: Disk>(
     log: &Rc<LogInner<D>>,
     timestamp_ms: i64,
     upper: Offset,
-) -> Result<Option<TimestampOffset>, StorageError> {
+) -> StorageResult<Option<TimestampOffset>> {
     for _ in 0..ATTEMPTS_MAX {
         let swaps = log.steady().await;
         let found = try_first_at_or_after(log, timestamp_ms, upper).await;
@@ -35,11 +35,7 @@ pub(in crate::log) async fn first_at_or_after<D: Disk>(
     try_first_at_or_after(log, timestamp_ms, upper).await
 }
 
-async fn try_first_at_or_after<D: Disk>(
-    log: &Rc<LogInner<D>>,
-    timestamp_ms: i64,
-    upper: Offset,
-) -> Result<Option<TimestampOffset>, StorageError> {
+async fn try_first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
     let store = log.store()?;
     let mut next = log.state.borrow().log_start;
     // Segment by segment, by offset, because segments may come and go between awaits.
@@ -68,7 +64,7 @@ async fn try_first_at_or_after<D: Disk>(
 }
 
 /// First record with the largest timestamp of `log start..upper`.
-pub(in crate::log) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
+pub(in crate::log) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
     for _ in 0..ATTEMPTS_MAX {
         let swaps = log.steady().await;
         let found = try_largest(log, upper).await;
@@ -79,7 +75,7 @@ pub(in crate::log) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offse
     try_largest(log, upper).await
 }
 
-async fn try_largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Result<Option<TimestampOffset>, StorageError> {
+async fn try_largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
     let store = log.store()?;
     let bases: Vec<Offset> = log.state.borrow().segments.iter().map(|s| s.base_offset).collect();
     let mut best: Option<i64> = None;
@@ -96,7 +92,7 @@ async fn try_largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Result<Op
 }
 
 /// The largest timestamp of a segment, as far as it can be read; `None` without any. Of most it is known without their index.
-async fn newest_of<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: Offset) -> Result<Option<i64>, StorageError> {
+async fn newest_of<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: Offset) -> StorageResult<Option<i64>> {
     let known = log.state.borrow().segments.get(base).filter(|s| s.sealed).and_then(|s| s.max_timestamp_ms);
     if let Some(max) = known.filter(|max| *max < i64::MAX) {
         return Ok(Some(max).filter(|max| *max > i64::MIN));
@@ -111,11 +107,7 @@ async fn newest_of<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: O
 
 /// The largest timestamp by the headers of all batches within the bounds: only needed when the record that the indexes know as the latest
 /// is outside.
-async fn largest_by_headers<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &Rc<LogInner<D>>,
-    upper: Offset,
-) -> Result<Option<TimestampOffset>, StorageError> {
+async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
     let start = log.state.borrow().log_start;
     let bases: Vec<(Offset, u32)> = log.state.borrow().segments.iter().map(|s| (s.base_offset, s.size)).collect();
     let mut best: Option<i64> = None;
@@ -189,7 +181,7 @@ async fn first_in_segment<D: Disk>(
     base: Offset,
     timestamp_ms: i64,
     upper: Offset,
-) -> Result<Option<TimestampOffset>, StorageError> {
+) -> StorageResult<Option<TimestampOffset>> {
     index_loader::ensure(store, log, base).await?;
     let (mut from, size, log_start) = {
         let state = log.state.borrow();

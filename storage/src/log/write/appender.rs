@@ -14,7 +14,7 @@ use super::append_plan::{self, AppendPlan, AppendView, Placement};
 use super::bulk::loose::Run;
 use super::bulk::pace::Arrival;
 use crate::config::{DurabilityClass, LogConfig};
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::journal::{AckAfter, EntryData, EntryHeader, EntryKind, Ticket};
 use crate::limits::ALIGNMENT_MIN;
@@ -296,7 +296,7 @@ fn push<D: Disk>(
     entry: EntryHeader,
     data: EntryData<'_>,
     (class, after): (DurabilityClass, AckAfter),
-) -> Result<Pushed, StorageError> {
+) -> StorageResult<Pushed> {
     let image = if state.image_needed { push_image(store, state, entry, after)? } else { None };
     let ticket = store.journal.push_as(entry, data, after)?;
     store.bulk.journaled_bytes.update(|all| all + data.len() as u64);
@@ -313,7 +313,7 @@ fn push_loose<D: Disk>(
     entry: EntryHeader,
     data: EntryData<'_>,
     (class, after): (DurabilityClass, AckAfter),
-) -> Result<Pushed, StorageError> {
+) -> StorageResult<Pushed> {
     let journal = &store.journal;
     let image = push_image(store, state, entry, after)?;
     let anchor = match state.loose.anchor(store.bulk.covered.get(), journal.completed()) {
@@ -350,12 +350,7 @@ fn push_loose<D: Disk>(
 }
 
 /// Pushes the image of the block that a batch shares with bytes that only the segment has, if there are such.
-fn push_image<D: Disk>(
-    store: &ShardLogs<D>,
-    state: &mut LogState,
-    batch: EntryHeader,
-    after: AckAfter,
-) -> Result<Option<Ticket>, StorageError> {
+fn push_image<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, batch: EntryHeader, after: AckAfter) -> StorageResult<Option<Ticket>> {
     let Some(head) = state.written_head.as_ref().filter(|_| state.image_needed && batch.position.get() > 0) else { return Ok(None) };
     debug_assert_eq!((head.segment_base, Position::from(head.end())), (batch.segment_base, batch.position));
     let image = EntryHeader {

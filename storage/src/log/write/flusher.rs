@@ -18,7 +18,7 @@ use futures_util::stream::StreamExt;
 use super::bulk::settle;
 use super::segment_writer::{Ahead, SegmentWrite, Until, gather, reserve_space, segment_file, sum_up, write_to};
 use super::write_size::WriteSize;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskBuffer, Gathered};
 use crate::journal::Ticket;
 use crate::log::shard_logs::ShardLogs;
@@ -110,12 +110,7 @@ impl Turns {
 
 /// Flushes logs, a few at a time. After an error no other log is begun, and those that were are waited for: an operation that is abandoned
 /// happens all the same, so that a segment's file would be there that nobody knows of, or a write would come after its own repetition.
-pub(crate) async fn flush_all<D: Disk>(
-    store: &ShardLogs<D>,
-    logs: &[Log<D>],
-    mode: FlushMode,
-    size: WriteSize,
-) -> Result<(), StorageError> {
+pub(crate) async fn flush_all<D: Disk>(store: &ShardLogs<D>, logs: &[Log<D>], mode: FlushMode, size: WriteSize) -> StorageResult<()> {
     let failed: RefCell<Option<StorageError>> = RefCell::new(None);
     let unwritten = |log: &Log<D>| -> u64 {
         let state = log.inner().state.borrow();
@@ -147,7 +142,7 @@ async fn flush_log<D: Disk>(
     mode: FlushMode,
     write_bytes: u32,
     turns: &Turns,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let alignment = store.disk.alignment() as u32;
     // A busy log grows while it is flushed: what comes after this moment is left to the next flush.
     let target = {
@@ -224,7 +219,7 @@ async fn write_step<D: Disk>(
     log: &LogInner<D>,
     step: &SegmentWrite,
     bytes: Gathered<D::Buffer>,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let file = segment_file(store, log, step.segment_base).await?;
     reserve_space(store, log, &file, step, Ahead::Space).await;
     write_to(store, &file, step.from, bytes, Until::Written).await

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use coreline_wire::ids::Offset;
 
-use crate::error::StorageError;
+use crate::error::StorageResult;
 use crate::io::{Disk, DiskBuffer, DiskFile, Gathered, OpenMode};
 use crate::limits::ALIGNMENT_MIN;
 use crate::log::LogInner;
@@ -56,7 +56,7 @@ pub(super) async fn write_to<D: Disk>(
     position: u32,
     bytes: Gathered<D::Buffer>,
     until: Until,
-) -> Result<(), StorageError> {
+) -> StorageResult<()> {
     let bytes = Rc::new(bytes);
     let written = match until {
         Until::Written => file.write_gathered(bytes.clone(), u64::from(position)).await,
@@ -132,7 +132,7 @@ fn sum_from_tail(sums: &mut SegmentSums, tail: &Tail, base: Offset, to: u32, ali
 }
 
 /// The segment's file, opened or created.
-pub(crate) async fn segment_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> Result<D::File, StorageError> {
+pub(crate) async fn segment_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, base: Offset) -> StorageResult<D::File> {
     let key = (log.tp, base);
     if let Some(file) = store.open.files().direct(key) {
         return Ok(file);
@@ -208,7 +208,7 @@ pub(super) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<
 }
 
 /// Ends the file with its last written block, which frees what was prepared ahead.
-pub(crate) async fn give_back<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, base: Offset) -> Result<(), StorageError> {
+pub(crate) async fn give_back<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, base: Offset) -> StorageResult<()> {
     let Some(used) = log.state.borrow().segments.get(base).map(|segment| segment.written.max(segment.placed)) else { return Ok(()) };
     // Never longer than it is: its size may be all that shows a loss.
     let size = u64::from(used).next_multiple_of(store.disk.alignment() as u64).min(file.size().await?);

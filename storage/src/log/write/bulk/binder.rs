@@ -18,7 +18,7 @@ use super::loose::Run;
 use super::pace::Streak;
 use super::placed::Placed;
 use super::settle::BoundRun;
-use crate::error::StorageError;
+use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile};
 use crate::journal::{EntryHeader, EntryKind, Ticket};
 use crate::log::LogInner;
@@ -26,7 +26,7 @@ use crate::log::shard_logs::ShardLogs;
 use crate::log::write::segment_writer::{Ahead, SegmentWrite, Until, gather, reserve_space, segment_file, write_to};
 
 /// Ends only with an error of the device or the journal.
-pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, StorageError> {
+pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Infallible> {
     let bulk = &store.bulk;
     loop {
         while bulk.waiting.borrow().is_empty() {
@@ -57,7 +57,7 @@ pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> Result<Infallible, Sto
 }
 
 /// Returns the frame with the entries, if acknowledgements wait for it.
-async fn round<D: Disk>(store: &ShardLogs<D>) -> Result<Option<Ticket>, StorageError> {
+async fn round<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Option<Ticket>> {
     let (logs, arena_end) = (store.bulk.waiting.take(), store.journal.arena_end());
     let mut runs = Vec::with_capacity(logs.len());
     for log in &logs {
@@ -103,7 +103,7 @@ fn describe<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> Opti
 }
 
 /// Makes all whole blocks of the segment durable, up to the end of a run.
-async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> Result<(), StorageError> {
+async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> StorageResult<()> {
     while log.is_written.get() {
         store.bulk.progress.changed(store.bulk.progress.generation()).await;
     }
@@ -141,7 +141,7 @@ async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> R
 }
 
 /// Pushes the entry of a run that is placed, or else its batches.
-fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed: Option<Vec<u8>>) -> Result<(), StorageError> {
+fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed: Option<Vec<u8>>) -> StorageResult<()> {
     let state = &mut *log.state.borrow_mut();
     let lone_end = state.lone_end;
     let entry = |kind, position: u32, first: &BatchHeader, last: &BatchHeader| EntryHeader {
