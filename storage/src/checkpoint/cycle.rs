@@ -329,7 +329,7 @@ pub(crate) async fn trim_sealed<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner
         if let Some(index) = index_loader::capture(log, base) {
             index_loader::save(store, log, base, index).await?;
         }
-        sums::save(store, log, base).await?;
+        store.segment(log, base).save_sums().await?;
         let bytes = log.state.borrow_mut().segments.get_mut(base).map(|segment| {
             // It may have been unloaded meanwhile.
             if segment.index_from == 0 {
@@ -388,7 +388,7 @@ async fn save_active_sums<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) 
         (active.base_offset, active.sums.memory_bytes())
     };
     let share = store.config.tail_budget_bytes / SUMS_PART / store.count().max(1);
-    if grown < share.clamp(SUMS_SAVE_BYTES, 8 * SUMS_SAVE_BYTES) { Ok(()) } else { sums::save(store, log, base).await }
+    if grown < share.clamp(SUMS_SAVE_BYTES, 8 * SUMS_SAVE_BYTES) { Ok(()) } else { store.segment(log, base).save_sums().await }
 }
 
 /// Waits for what the journal does; an error of a full disk when it waits itself, for a file for which there is no room. With the

@@ -16,7 +16,7 @@ use crate::io::{Disk, DiskFile};
 use crate::log::write::segment_writer::segment_file;
 use crate::log::{LogInner, sums};
 use crate::segment::Segment;
-use crate::segment::sums::{SUM_BLOCK_BYTES, extend_sum};
+use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// What a pass has seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,8 +180,8 @@ async fn scrub_segment<D: Disk>(check: &mut Check<'_, D>, base: Offset, mut bloc
             return Ok(false);
         }
         let read = async {
-            sums::load(store, log, base).await?;
-            let Some((expected, end)) = sums::expected(store, log, base, blocks.clone()).filter(|_| !gone()) else { return Ok(None) };
+            store.segment(log, base).load_sums().await?;
+            let Some((expected, end)) = store.segment(log, base).expected_sums(blocks.clone()).filter(|_| !gone()) else { return Ok(None) };
             let bytes = segment_file(store, log, base).await?.read_at(from, (u64::from(end) - from) as usize).await?;
             Ok::<_, StorageError>(Some((expected, end, bytes)))
         };
@@ -194,17 +194,12 @@ async fn scrub_segment<D: Disk>(check: &mut Check<'_, D>, base: Offset, mut bloc
         let Some((expected, end, bytes)) = read? else { continue };
         report.bytes += bytes.len() as u64;
         cleaner.stats.borrow_mut().scrubbed_bytes += bytes.len() as u64;
-        let mut found = bytes.chunks(SUM_BLOCK_BYTES as usize);
-        for (block, sum) in expected {
-            let block_end = (block + 1).saturating_mul(SUM_BLOCK_BYTES).min(end);
-            let len = (block_end - block * SUM_BLOCK_BYTES) as usize;
-            if !found.next().is_some_and(|bytes| bytes.len() == len && extend_sum(0, bytes) == sum) {
-                report.damaged += 1;
-                // Told, and looked at again before it is served.
-                let _ = sums::damaged(store, log, base, block, block_end);
-                if let Some(segment) = log.state.borrow_mut().segments.get_mut(base) {
-                    segment.verified.forget(block);
-                }
+        for (block, block_end) in sums::mismatches(expected, end, &bytes) {
+            report.damaged += 1;
+            // Told, and looked at again before it is served.
+            let _ = store.segment(log, base).report_damage(block, block_end);
+            if let Some(segment) = log.state.borrow_mut().segments.get_mut(base) {
+                segment.verified.forget(block);
             }
         }
     }

@@ -7,10 +7,10 @@ use std::ops::Range;
 use coreline_wire::ids::Offset;
 
 use super::LogInner;
-use super::read::locate::locate;
 use super::saved::RecoveryPoint;
 use crate::error::StorageResult;
 use crate::io::Disk;
+use crate::log::read::locate::Located;
 use crate::log::shard_logs::ShardLogs;
 use crate::segment::offset_index::{OffsetEntry, OffsetIndex};
 use crate::segment::time_index::TimeIndex;
@@ -25,10 +25,7 @@ pub(crate) async fn ensure<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, bas
     }
     let swaps = log.steady().await;
     let Some(missing) = missing_part(log, base) else { return Ok(()) };
-    let (mut head, saved) = match load(store, log, base, missing).await? {
-        Some((head, covered)) => (head, covered),
-        None => (SegmentIndex::default(), 0),
-    };
+    let (mut head, saved) = load(store, log, base, missing).await?.unwrap_or_default();
     if log.swaps.get() != swaps {
         return Ok(());
     }
@@ -58,7 +55,7 @@ pub(crate) async fn extend<D: Disk>(
     range: Range<u32>,
 ) -> StorageResult<()> {
     let interval = log.config.borrow().index_interval_bytes;
-    locate(store, log, base, range.start, range.end, |batch| {
+    let visit = |batch: &Located| {
         let Some(header) = &batch.header else {
             index.has_gaps = true;
             return true;
@@ -69,8 +66,8 @@ pub(crate) async fn extend<D: Disk>(
         let at = OffsetEntry { relative_offset, position: batch.position };
         index.add_batch(at, batch.end - batch.position, Offset::new(header.base_offset), newest, interval);
         true
-    })
-    .await
+    };
+    store.segment(log, base).locate(range.start, range.end, visit).await
 }
 
 /// Notes an index that may be unloaded when memory is short, and unloads those that must go. Whatever is unloaded can be loaded again, also
@@ -141,12 +138,8 @@ fn decode(base: Offset, offset_file: &[u8], time_file: &[u8], missing: u32) -> R
     if header.covered > missing {
         return Err("covers more than the segment has");
     }
-    let index = SegmentIndex::from_parts(
-        OffsetIndex::decode(offsets, header.covered)?,
-        TimeIndex::decode(times, header.covered)?,
-        header.max_timestamp,
-    );
-    Ok((index, header.covered))
+    let (offsets, times) = (OffsetIndex::decode(offsets, header.covered)?, TimeIndex::decode(times, header.covered)?);
+    Ok((SegmentIndex::from_parts(offsets, times, header.max_timestamp), header.covered))
 }
 
 /// What both index files of a segment will say.
@@ -161,13 +154,8 @@ pub(crate) struct IndexToSave {
 pub(crate) fn capture<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<IndexToSave> {
     let state = log.state.borrow();
     let segment = state.segments.get(base).filter(|s| s.index_from == 0 && !s.index.has_gaps)?;
-    let header = IndexFileHeader {
-        base_offset: base,
-        covered: segment.size,
-        next_offset: segment.next_offset,
-        max_timestamp: segment.index.max_timestamp,
-    };
-    Some(IndexToSave { header, offsets: segment.index.offsets.clone(), times: segment.index.times.clone() })
+    let end = RecoveryPoint { segment_base: base, position: segment.size, offset: segment.next_offset };
+    Some(IndexToSave::up_to(end, segment.index.clone()))
 }
 
 impl IndexToSave {

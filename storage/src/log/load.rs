@@ -7,14 +7,13 @@ use coreline_wire::ids::Offset;
 use super::LogInner;
 use super::producer_state::{PRODUCERS_MAX, ProducerTable};
 use super::producers_file::load_producers;
-use super::read::locate;
 use super::saved::SavedProducers;
 use super::shard_logs::ShardLogs;
 use super::state::BlockHead;
 use super::write::segment_writer::segment_file;
 use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile};
-use crate::segment::name;
+use crate::log::read::locate::Located;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SavedSums, SegmentSums};
 
 /// Reads what opening has left: the last block, and the producers when they are in a file or must be rebuilt. Several may do it at once.
@@ -33,10 +32,8 @@ async fn load_missing_producers<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>
             if !state.producers_missing {
                 return Ok(());
             }
-            (
-                Some(state.saved.producers.clone()).filter(|saved| !state.producers_spoiled && *saved != SavedProducers::lost()),
-                state.log_end(),
-            )
+            let is_usable = !state.producers_spoiled && state.saved.producers != SavedProducers::lost();
+            (is_usable.then(|| state.saved.producers.clone()), state.log_end())
         };
         let loaded = match &saved {
             Some(saved) => load_producers(&store.disk, &log.dir, saved).await,
@@ -93,7 +90,7 @@ pub(crate) async fn load_head<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) 
         return Ok(());
     }
     let bytes = read?;
-    let damaged = |position: u32, why: String| Err(StorageError::corrupt(&log.path(&name::log_file(base)), Some(u64::from(position)), why));
+    let damaged = |position: u32, why: String| Err(store.segment(log, base).corrupt(position, why));
     if bytes.len() != (size - from) as usize {
         return damaged(from + bytes.len() as u32, format!("the file ends before the checkpoint position {size}"));
     }
@@ -131,7 +128,7 @@ pub(crate) async fn rebuild_producers<D: Disk>(store: &ShardLogs<D>, log: &LogIn
     };
     let (mut table, mut undecided) = (ProducerTable::default(), 0);
     for (base, size, segment_end) in segments {
-        locate::locate(store, log, base, 0, size, |batch| {
+        let visit = |batch: &Located| {
             let next_offset = batch.next_offset.min(segment_end);
             match batch.header.filter(|header| !header.attributes.is_control() || header.record_count == 0 || batch.marker.is_some()) {
                 Some(_) if next_offset > end => {}
@@ -141,8 +138,8 @@ pub(crate) async fn rebuild_producers<D: Disk>(store: &ShardLogs<D>, log: &LogIn
             }
             table.settle(high_watermark);
             next_offset < end
-        })
-        .await?;
+        };
+        store.segment(log, base).locate(0, size, visit).await?;
     }
     table.lacks_earlier = log.has_tier.get();
     if undecided > 0 {

@@ -22,6 +22,7 @@ pub(crate) mod producers_file;
 pub(crate) mod read;
 mod replica;
 pub mod saved;
+mod segment_ref;
 pub(crate) mod shard_logs;
 #[cfg(test)]
 mod slab_reuse_tests;

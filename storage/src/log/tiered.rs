@@ -9,7 +9,6 @@ use coreline_wire::ids::Offset;
 
 use super::producer_state::ProducerTable;
 use super::read::read_plan::SegmentRange;
-use super::read::scan;
 use super::shard_logs::ShardLogs;
 use super::write::segment_writer::segment_file;
 use super::{Log, index_loader};
@@ -136,7 +135,7 @@ impl<D: Disk> Log<D> {
 
     /// Bytes of a segment as they are, also if they are damaged.
     pub(super) async fn read_unchecked(&self, store: &ShardLogs<D>, base: Offset, range: Range<u32>) -> StorageResult<Bytes> {
-        match scan::read_raw(store, &self.0, base, range.start, range.end).await {
+        match store.segment(&self.0, base).read_raw(range.start, range.end).await {
             // The file is too short, or its last block is damaged.
             Err(StorageError::Corrupt { .. }) => {
                 Ok(segment_file(store, &self.0, base).await?.read_at(u64::from(range.start), range.len()).await?.into())

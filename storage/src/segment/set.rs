@@ -83,6 +83,11 @@ impl SegmentSet {
         after.checked_sub(1).map(|at| &self.segments[at])
     }
 
+    /// The segment that has the offset. Between two segments of a compacted log there may be offsets that no batch has: then the next one.
+    pub(crate) fn at_or_after(&self, offset: Offset) -> Option<&Segment> {
+        self.floor(offset).filter(|s| offset < s.next_offset).or_else(|| self.after(offset))
+    }
+
     /// The segment that follows the one with this base offset.
     pub fn after(&self, base_offset: Offset) -> Option<&Segment> {
         let at = self.segments.partition_point(|s| s.base_offset <= base_offset);

@@ -23,7 +23,6 @@ use crate::cleaner::pace::{Credit, Work};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::moving::Stage;
-use crate::log::read::scan;
 use crate::log::{LogInner, committed, load};
 use crate::segment::name;
 
@@ -223,7 +222,7 @@ async fn next_chunk<D: Disk>(source: &SegmentFacts, chunks: &mut Chunks, io: &mu
             return Err(Ended::Gone);
         }
         io.spend(range.len()).await?;
-        let window = scan::read_range(&cleaner.logs, log, source.base_offset, range.start, range.end).await?.ok_or(Ended::Gone)?;
+        let window = cleaner.logs.segment(log, source.base_offset).read_range(range.start, range.end).await?.ok_or(Ended::Gone)?;
         cleaner.stats.borrow_mut().compaction_bytes_read += window.len() as u64;
         chunks.add(&window);
     }

@@ -311,7 +311,7 @@ pub(super) async fn exchange<D: Disk>(
         if let Some(index) = index_loader::capture(log, base) {
             index_loader::save(store, log, base, index).await?;
         }
-        sums::save(store, log, base).await?;
+        store.segment(log, base).save_sums().await?;
         let bytes = log.state.borrow().segments.get(base).map_or(0, |s| s.index.memory_bytes());
         index_loader::keep_within_bound(store, log, base, bytes);
     }

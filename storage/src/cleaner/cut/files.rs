@@ -10,7 +10,6 @@ use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, IoResult, OpenMode, padded};
 use crate::log::index_loader::{self, IndexToSave};
 use crate::log::producer_state::ProducerTable;
-use crate::log::read::scan;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, sums};
 use crate::segment::name::{self, FileKind};
@@ -51,7 +50,7 @@ pub(super) async fn shorten_sums<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
     let (base, blocks) = (point.segment_base, point.position / SUM_BLOCK_BYTES);
     let (path, end) = (log.path(&name::sums_file(base)), blocks * SUM_BLOCK_BYTES);
     for _ in 0..ATTEMPTS_MAX {
-        sums::load(store, log, base).await?;
+        store.segment(log, base).load_sums().await?;
         let encoded = {
             let mut state = log.state.borrow_mut();
             let segment = state.segments.get_mut(base).ok_or(StorageError::Closed)?;
@@ -77,7 +76,7 @@ pub(super) async fn copy<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point
     let copied = async {
         for from in (0..point.position).step_by(COPY_BYTES as usize) {
             let to = point.position.min(from + COPY_BYTES);
-            let bytes = scan::read_range(store, log, point.segment_base, from, to).await?.ok_or(StorageError::Closed)?;
+            let bytes = store.segment(log, point.segment_base).read_range(from, to).await?.ok_or(StorageError::Closed)?;
             store.poison.guard_unless_full(file.write_at(padded(&store.disk, &bytes), u64::from(from)).await)?;
         }
         Ok(())

@@ -14,13 +14,12 @@ use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::log::cut::Cut;
 use crate::log::producer_state::ProducerTable;
-use crate::log::read::locate::locate;
-use crate::log::read::scan;
+use crate::log::read::locate::Located;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::BlockHead;
 use crate::log::{LogInner, index_loader, load};
+use crate::segment::Segment;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SegmentSums};
-use crate::segment::{Segment, name};
 
 /// A log as it will be after its cut.
 pub(super) struct Prepared {
@@ -104,7 +103,7 @@ async fn find<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, offset: Offset) 
     };
     let mut point = RecoveryPoint { segment_base: base, position: 0, offset: base };
     let (mut removed_from, mut damaged) = (offset, None);
-    locate(store, log, base, from, size, |batch| {
+    let visit = |batch: &Located| {
         let stays = batch.next_offset <= offset;
         match batch.header {
             None => damaged = Some(batch.position),
@@ -112,11 +111,11 @@ async fn find<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, offset: Offset) 
             Some(header) => removed_from = Offset::new(header.base_offset),
         }
         stays
-    })
-    .await?;
+    };
+    store.segment(log, base).locate(from, size, visit).await?;
     if let Some(position) = damaged {
         let why = format!("cannot truncate the log to offset {offset}: the batches before it cannot be read");
-        return Err(StorageError::corrupt(&log.path(&name::log_file(base)), Some(u64::from(position)), why));
+        return Err(store.segment(log, base).corrupt(position, why));
     }
     Ok((point, removed_from))
 }
@@ -126,7 +125,7 @@ async fn keep_part<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, point: Reco
     let RecoveryPoint { segment_base: base, position, offset } = point;
     let alignment = store.disk.alignment() as u32;
     let from = position - position % SUM_BLOCK_BYTES;
-    let bytes = scan::read_range(store, log, base, from, position).await?.ok_or(StorageError::Closed)?;
+    let bytes = store.segment(log, base).read_range(from, position).await?.ok_or(StorageError::Closed)?;
     let mut sums = SegmentSums::resume(from, 0);
     sums.extend(from, &bytes, alignment, position);
     let start = position & !(alignment - 1);

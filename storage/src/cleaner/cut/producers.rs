@@ -12,7 +12,7 @@ use crate::error::StorageResult;
 use crate::io::Disk;
 use crate::log::producer_state::ProducerTable;
 use crate::log::producers_file::save_producers;
-use crate::log::read::locate::locate;
+use crate::log::read::locate::Located;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::write::append_plan::producer_batch;
 use crate::log::{LogInner, index_loader, load};
@@ -67,15 +67,15 @@ async fn search<D: Disk>(
     let near = Position::from(to.saturating_sub(bytes));
     let from = log.state.borrow().segments.get(base).and_then(|s| s.index.offsets.floor_by_position(near)).map_or(0, |e| e.position);
     let mut found = ProducerTable::default();
-    locate(store, log, base, from, to, |batch| {
+    let visit = |batch: &Located| {
         if let Some(header) = batch.header
             && let Some(producer) = producer_batch(&header).filter(|producer| wanted.contains(&producer.producer_id))
         {
             found.apply(&producer, Offset::new(header.base_offset), header.max_timestamp, header.max_timestamp, usize::MAX);
         }
         true
-    })
-    .await?;
+    };
+    store.segment(log, base).locate(from, to, visit).await?;
     Ok((found, from))
 }
 

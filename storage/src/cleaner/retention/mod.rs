@@ -192,7 +192,7 @@ async fn load_oldest_timestamp<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>,
         oldest_ms = times.into_iter().filter(|ms| *ms >= 0).fold(oldest_ms, i64::min);
         true
     };
-    match scan::scan(store, log, base, 0, size, note).await {
+    match store.segment(log, base).scan(0, size, note).await {
         Err(error) if error.is_unreadable() => oldest_ms = 0,
         done => done?,
     }
@@ -247,7 +247,7 @@ pub(crate) async fn first_timestamp<D: Disk>(store: &ShardLogs<D>, log: &LogInne
     if (size as usize) < HEADER_BYTES {
         return Ok(None);
     }
-    let Some(bytes) = scan::read_range(store, log, base, 0, HEADER_BYTES as u32).await? else { return Ok(None) };
+    let Some(bytes) = store.segment(log, base).read_range(0, HEADER_BYTES as u32).await? else { return Ok(None) };
     match BatchHeader::parse(&bytes) {
         Ok(header) => Ok(Some(header.max_timestamp)),
         Err(why) => Err(StorageError::corrupt(&log.path(&name::log_file(base)), Some(0), why.to_string())),

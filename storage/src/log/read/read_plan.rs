@@ -127,11 +127,8 @@ pub(in crate::log) fn is_from_memory(state: &LogState, offset: Offset, prefer: P
 
 /// Whether the segment's file has the batch with this offset, which is in memory.
 fn is_flushed(state: &LogState, offset: Offset) -> bool {
-    state
-        .tail
-        .batches_from_offset(offset)
-        .next()
-        .is_some_and(|(base, batch)| state.segments.get(base).is_some_and(|s| batch.end <= s.flushed))
+    let first = state.tail.batches_from_offset(offset).next();
+    first.is_some_and(|(base, batch)| state.segments.get(base).is_some_and(|s| batch.end <= s.flushed))
 }
 
 /// Passes the ranges of the answer to `found`, in order and one per segment. Returns the offset after them.
@@ -159,12 +156,7 @@ pub(in crate::log) fn from_memory(state: &LogState, request: &ReadRequest, mut f
 
 fn from_segment(state: &LogState, request: &ReadRequest, hint: Option<&ScanHint>, prefer: Prefer) -> Result<ReadDecision, ReadError> {
     let ReadRequest { offset, upper, .. } = *request;
-    // Between two segments of a compacted log there may be offsets that no batch has: then the next segment answers.
-    let Some(segment) =
-        state.segments.floor(offset).filter(|s| offset < s.next_offset).or_else(|| state.segments.iter().find(|s| s.base_offset > offset))
-    else {
-        return Ok(ReadDecision::Empty);
-    };
+    let Some(segment) = state.segments.at_or_after(offset) else { return Ok(ReadDecision::Empty) };
     // A reader that has come to the end of a segment whose last offsets compaction has left out continues in the next one.
     let at_end = |m: &&(Offset, Offset, u32)| m.0 <= offset && m.1 == segment.base_offset && m.2 >= segment.size;
     if state.read_marks.iter().any(|mark| at_end(&mark)) && segment.sealed {

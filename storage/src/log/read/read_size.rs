@@ -7,10 +7,9 @@ use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{KnownBatch, ScanHint};
-use super::{reader, scan};
 use crate::io::{Disk, page_cache};
 use crate::log::shard_logs::ShardLogs;
-use crate::log::{Log, LogInner, index_loader, sums};
+use crate::log::{Log, LogInner, index_loader};
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
 impl<D: Disk> Log<D> {
@@ -49,13 +48,14 @@ pub(in crate::log) async fn cached_batches<D: Disk>(
     (base, from): (Offset, u32),
     offset: Offset,
 ) -> Option<ScanHint> {
-    let begun = (scan::generation(log, base), log.swaps.get());
+    let segment = store.segment(log, base);
+    let begun = (segment.generation(), log.swaps.get());
     let len = Some(log.config.borrow().index_interval_bytes).filter(|interval| *interval <= SUM_BLOCK_BYTES)? + HEADER_BYTES as u32;
     let (mark, size) = log.state.borrow().segments.get(base).map(|s| (s.send_mark(store.disk.alignment() as u32), s.size))?;
     let to = Some(from.saturating_add(len).min(mark)).filter(|to| from < *to)?;
-    sums::ensure_verified(store, log, base, from, to).await.ok()?;
-    let file = reader::send_file(store, log, base).await.ok()??;
-    if (scan::generation(log, base), log.swaps.get()) != begun || !page_cache::has_pages(file.as_fd(), from.into(), to.into()) {
+    segment.ensure_verified(from, to).await.ok()?;
+    let file = segment.send_file().await.ok()??;
+    if (segment.generation(), log.swaps.get()) != begun || !page_cache::has_pages(file.as_fd(), from.into(), to.into()) {
         return None;
     }
     let mut window = vec![0; (to - from) as usize];

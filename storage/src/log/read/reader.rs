@@ -11,15 +11,15 @@ use coreline_wire::ids::{Offset, Position};
 use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{self, KnownBatch, Prefer, ReadDecision, ReadRequest, ScanHint, SegmentRange};
-use super::{locate, read_size, scan, uncached};
+use super::{read_size, uncached};
 use crate::error::{StorageError, StorageResult};
 use crate::io::shortage::IdleFiles;
 use crate::io::{Disk, IoError, IoOp, Slice, descriptors};
 use crate::limits::READ_AHEAD_BYTES;
+use crate::log::segment_ref::SegmentRef;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::state::LogState;
-use crate::log::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader, sums};
-use crate::segment::name;
+use crate::log::{LogInner, ReadError, ReadPlan, ReadSpan, SendFile, index_loader};
 
 /// Who gets bytes of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub(in crate::log) async fn read<D: Disk>(
                 (scans_cache, reader) = (false, Reader::Sendfile);
             }
             ReadDecision::NeedScan { segment_base, from } => {
-                let Some(found) = scan_for(&store, log, segment_base, from, &request).await? else {
+                let Some(found) = store.segment(log, segment_base).scan_for(from, &request).await? else {
                     hint = None;
                     continue;
                 };
@@ -170,41 +170,74 @@ fn sealed_end<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<Offset> {
     log.state.borrow().segments.get(base).filter(|s| s.sealed).map(|s| s.next_offset)
 }
 
-/// Finds the batch that contains the offset, and some after it. An error when that lies where damage is; `None` when the damage has gone
-/// meanwhile.
-async fn scan_for<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &LogInner<D>,
-    base: Offset,
-    from: u32,
-    request: &ReadRequest,
-) -> StorageResult<Option<ScanHint>> {
-    let size = log.state.borrow().segments.get(base).map_or(0, |s| s.size);
-    let mut batches: Vec<KnownBatch> = Vec::new();
-    let (mut bytes, mut lost) = (0u32, None);
-    let walked = locate::locate(store, log, base, from, size, |batch| {
-        if batch.next_offset <= request.offset {
-            return true;
+impl<D: Disk> SegmentRef<'_, D> {
+    /// Finds the batch that contains the offset, and some after it. An error when that lies where damage is; `None` when the damage has gone
+    /// meanwhile.
+    async fn scan_for(&self, from: u32, request: &ReadRequest) -> StorageResult<Option<ScanHint>> {
+        let size = self.log.state.borrow().segments.get(self.base).map_or(0, |s| s.size);
+        let mut batches: Vec<KnownBatch> = Vec::new();
+        let (mut bytes, mut lost) = (0u32, None);
+        let walked = self.locate(from, size, |batch| {
+            if batch.next_offset <= request.offset {
+                return true;
+            }
+            if batch.header.is_none() {
+                lost = Some(batch.position).filter(|_| batches.is_empty());
+                return false;
+            }
+            bytes = bytes.saturating_add(batch.end - batch.position);
+            batches.push(KnownBatch { position: batch.position, end: batch.end, next_offset: batch.next_offset });
+            bytes < request.max_bytes.min(SCAN_AHEAD_BYTES) && batch.next_offset < request.upper
+        });
+        match walked.await {
+            // What was found before it can be had.
+            Err(error) if error.is_unreadable() && !batches.is_empty() => {}
+            walked => walked?,
         }
-        if batch.header.is_none() {
-            lost = Some(batch.position).filter(|_| batches.is_empty());
-            return false;
+        if let Some(position) = lost {
+            // The error says why it cannot be had.
+            self.read_range(position, size.min(position.saturating_add(HEADER_BYTES as u32))).await?;
+            return Ok(None);
         }
-        bytes = bytes.saturating_add(batch.end - batch.position);
-        batches.push(KnownBatch { position: batch.position, end: batch.end, next_offset: batch.next_offset });
-        bytes < request.max_bytes.min(SCAN_AHEAD_BYTES) && batch.next_offset < request.upper
-    });
-    match walked.await {
-        // What was found before it can be had.
-        Err(error) if error.is_unreadable() && !batches.is_empty() => {}
-        walked => walked?,
+        Ok(Some(ScanHint { segment_base: self.base, batches }))
     }
-    if let Some(position) = lost {
-        // The error says why it cannot be had.
-        scan::read_range(store, log, base, position, size.min(position.saturating_add(HEADER_BYTES as u32))).await?;
-        return Ok(None);
+
+    /// The segment's descriptor for `sendfile`; `None` when this disk has none, or when the file is gone.
+    pub(in crate::log) async fn send_file(&self) -> StorageResult<Option<Arc<SendFile>>> {
+        let SegmentRef { store, log, base } = *self;
+        let key = (log.tp, base);
+        if let Some(file) = store.open.files().send(key) {
+            return Ok(Some(file));
+        }
+        if !log.state.borrow().segments.get(base).is_some_and(|s| s.on_disk) {
+            return Ok(None);
+        }
+        let swaps = log.steady().await;
+        match store.disk.open_for_send(&self.path()).await {
+            // Compaction has put another file in its place meanwhile, or it was removed.
+            Ok(_) if log.swaps.get() != swaps || log.state.borrow().is_without(base) => Ok(None),
+            Ok(fd) if descriptors::is_reserved(&*fd) => {
+                store.close_some();
+                Err(IoError::os(IoOp::Open, &self.path(), libc::EMFILE).into())
+            }
+            Ok(fd) => {
+                let file = Arc::new(SendFile::new(fd));
+                store.open.files().put_send(key, file.clone());
+                Ok(Some(file))
+            }
+            Err(error) if error.source.kind() == std::io::ErrorKind::Unsupported => {
+                store.open.send_supported.set(false);
+                Ok(None)
+            }
+            Err(error) if error.is_out_of_descriptors() => {
+                store.close_some();
+                Err(error.into())
+            }
+            // Removed with the log or by compaction.
+            Err(error) if error.is_not_found() && (log.swaps.get() != swaps || log.state.borrow().is_without(base)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
-    Ok(Some(ScanHint { segment_base: base, batches }))
 }
 
 /// Spans of a range of one segment; `None` when the segment went away meanwhile.
@@ -216,14 +249,15 @@ async fn segment_plan<D: Disk>(
     is_direct: bool,
 ) -> StorageResult<Option<ReadPlan>> {
     let SegmentRange { segment_base, from, to } = range;
+    let source = store.segment(log, segment_base);
     // Positions mean nothing any more once compaction has put another file in this one's place.
-    let begun = scan::generation(log, segment_base);
+    let begun = source.generation();
     crate::log::load::load_head_for(store, log, segment_base, to).await?;
     let sends = !is_direct && may_send(store, log, next_offset);
     let file = match sends {
         true => {
-            sums::ensure_verified(store, log, segment_base, from, to).await?;
-            send_file(store, log, segment_base).await?
+            source.ensure_verified(from, to).await?;
+            source.send_file().await?
         }
         false => None,
     };
@@ -234,8 +268,8 @@ async fn segment_plan<D: Disk>(
         if (to - from) > store.config.copied_read_bytes_max && from + store.config.copied_read_bytes_max < to && !single_batch(log, range) {
             return Ok(None);
         }
-        let bytes = scan::read_range(store, log, segment_base, from, to).await?;
-        let Some(bytes) = bytes.filter(|_| scan::generation(log, segment_base) == begun) else { return Ok(None) };
+        let bytes = source.read_range(from, to).await?;
+        let Some(bytes) = bytes.filter(|_| source.generation() == begun) else { return Ok(None) };
         log.state.borrow_mut().note_read_end(next_offset, segment_base, to);
         return Ok(Some(ReadPlan { bytes: bytes.len(), spans: vec![ReadSpan::Memory(bytes)], next_offset }));
     };
@@ -267,47 +301,6 @@ fn single_batch<D: Disk>(log: &LogInner<D>, range: SegmentRange) -> bool {
     let state = log.state.borrow();
     let Some(segment) = state.segments.get(range.segment_base) else { return false };
     segment.index.offsets.floor_by_position(Position::from(range.to.saturating_sub(1))).is_none_or(|entry| entry.position <= range.from)
-}
-
-/// The segment's descriptor for `sendfile`; `None` when this disk has none, or when the file is gone.
-pub(in crate::log) async fn send_file<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &LogInner<D>,
-    base: Offset,
-) -> StorageResult<Option<Arc<SendFile>>> {
-    let key = (log.tp, base);
-    if let Some(file) = store.open.files().send(key) {
-        return Ok(Some(file));
-    }
-    if !log.state.borrow().segments.get(base).is_some_and(|s| s.on_disk) {
-        return Ok(None);
-    }
-    let swaps = log.steady().await;
-    match store.disk.open_for_send(&log.path(&name::log_file(base))).await {
-        // Compaction has put another file in its place meanwhile, or it was removed.
-        Ok(_) if log.swaps.get() != swaps || log.state.borrow().is_without(base) => Ok(None),
-        Ok(fd) if descriptors::is_reserved(&*fd) => {
-            store.close_some();
-            let error = std::io::Error::from_raw_os_error(libc::EMFILE);
-            Err(IoError::new(IoOp::Open, &log.path(&name::log_file(base)), None, error).into())
-        }
-        Ok(fd) => {
-            let file = Arc::new(SendFile::new(fd));
-            store.open.files().put_send(key, file.clone());
-            Ok(Some(file))
-        }
-        Err(error) if error.source.kind() == std::io::ErrorKind::Unsupported => {
-            store.open.send_supported.set(false);
-            Ok(None)
-        }
-        Err(error) if error.is_out_of_descriptors() => {
-            store.close_some();
-            Err(error.into())
-        }
-        // Removed with the log or by compaction.
-        Err(error) if error.is_not_found() && (log.swaps.get() != swaps || log.state.borrow().is_without(base)) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// A shorter read finds its batches in the page cache: the blocks that a scan reads would be a large part of it.

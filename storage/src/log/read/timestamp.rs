@@ -10,32 +10,35 @@ use coreline_wire::record::iter::Records;
 use coreline_wire::record::validate::timestamp_of;
 use coreline_wire::record::{Compression, TimestampType};
 
-use super::locate::locate;
-use super::scan::{self, ScannedBatch};
-use crate::error::{StorageError, StorageResult};
+use super::scan::ScannedBatch;
+use crate::error::StorageResult;
 use crate::io::Disk;
+use crate::log::segment_ref::SegmentRef;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{LogInner, TimestampOffset, index_loader};
-use crate::segment::{Segment, name};
+use crate::segment::Segment;
+
+/// The record that was found, if there is one.
+type Lookup = StorageResult<Option<TimestampOffset>>;
 
 /// First record in `log start..upper` whose timestamp is at least `timestamp_ms`.
-pub(in crate::log) async fn first_at_or_after<D: Disk>(
-    log: &Rc<LogInner<D>>,
-    timestamp_ms: i64,
-    upper: Offset,
-) -> StorageResult<Option<TimestampOffset>> {
+pub(in crate::log) async fn first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64, upper: Offset) -> Lookup {
+    steadily(log, async || try_first_at_or_after(log, timestamp_ms, upper).await).await
+}
+
+/// Repeats a lookup if compaction has exchanged the files that it looked at.
+async fn steadily<D: Disk>(log: &LogInner<D>, look_up: impl AsyncFn() -> Lookup) -> Lookup {
     for _ in 0..ATTEMPTS_MAX {
         let swaps = log.steady().await;
-        let found = try_first_at_or_after(log, timestamp_ms, upper).await;
-        // Compaction may have exchanged the files that were looked at.
+        let found = look_up().await;
         if log.swaps.get() == swaps {
             return found;
         }
     }
-    try_first_at_or_after(log, timestamp_ms, upper).await
+    look_up().await
 }
 
-async fn try_first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
+async fn try_first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64, upper: Offset) -> Lookup {
     let store = log.store()?;
     let mut next = log.state.borrow().log_start;
     // Segment by segment, by offset, because segments may come and go between awaits.
@@ -51,7 +54,7 @@ async fn try_first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64
         if base >= upper {
             return Ok(None);
         }
-        if !older && let Some(found) = first_in_segment(&store, log, base, timestamp_ms, upper).await? {
+        if !older && let Some(found) = store.segment(log, base).first_at_or_after(timestamp_ms, upper).await? {
             return Ok(Some(found));
         }
         let end = log.state.borrow().segments.get(base).map_or(base.next(), |s| s.next_offset);
@@ -64,18 +67,11 @@ async fn try_first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64
 }
 
 /// First record with the largest timestamp of `log start..upper`.
-pub(in crate::log) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
-    for _ in 0..ATTEMPTS_MAX {
-        let swaps = log.steady().await;
-        let found = try_largest(log, upper).await;
-        if log.swaps.get() == swaps {
-            return found;
-        }
-    }
-    try_largest(log, upper).await
+pub(in crate::log) async fn largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Lookup {
+    steadily(log, async || try_largest(log, upper).await).await
 }
 
-async fn try_largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
+async fn try_largest<D: Disk>(log: &Rc<LogInner<D>>, upper: Offset) -> Lookup {
     let store = log.store()?;
     let bases: Vec<Offset> = log.state.borrow().segments.iter().map(|s| s.base_offset).collect();
     let mut best: Option<i64> = None;
@@ -107,7 +103,7 @@ async fn newest_of<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, base: O
 
 /// The largest timestamp by the headers of all batches within the bounds: only needed when the record that the indexes know as the latest
 /// is outside.
-async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, upper: Offset) -> StorageResult<Option<TimestampOffset>> {
+async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, upper: Offset) -> Lookup {
     let start = log.state.borrow().log_start;
     let bases: Vec<(Offset, u32)> = log.state.borrow().segments.iter().map(|s| (s.base_offset, s.size)).collect();
     let mut best: Option<i64> = None;
@@ -120,15 +116,10 @@ async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>
             continue;
         }
         // The index knows the largest before each of its entries.
-        let from = log
-            .state
-            .borrow()
-            .segments
-            .get(base)
-            .filter(|s| s.base_offset >= start && s.index_from == 0)
-            .and_then(|s| s.index.largest_before(upper - base));
+        let is_indexed = |s: &&Segment| s.base_offset >= start && s.index_from == 0;
+        let from = log.state.borrow().segments.get(base).filter(is_indexed).and_then(|s| s.index.largest_before(upper - base));
         best = best.max(from.map(|(_, max)| max));
-        scan::scan(store, log, base, from.map_or(0, |(position, _)| position), size, |batch| {
+        let visit = |batch: &ScannedBatch| {
             if Offset::new(batch.header.next_offset()) > upper {
                 return false;
             }
@@ -141,11 +132,11 @@ async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>
                 across_start = Some((base, *batch));
             }
             true
-        })
-        .await?;
+        };
+        store.segment(log, base).scan(from.map_or(0, |(position, _)| position), size, visit).await?;
     }
     if let Some((base, batch)) = across_start
-        && let Some(bytes) = scan::read_range(store, log, base, batch.position, batch.end).await?
+        && let Some(bytes) = store.segment(log, base).read_range(batch.position, batch.end).await?
     {
         let largest = move || {
             let mut best = None;
@@ -157,7 +148,7 @@ async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>
             })
             .map(|()| best)
         };
-        best = best.max(apart(store, &batch, largest).await.map_err(|why| damaged(log, base, &batch, why))?);
+        best = best.max(apart(store, &batch, largest).await.map_err(|why| store.segment(log, base).corrupt(batch.position, why))?);
     }
     match best {
         Some(max) => first_at_or_after(log, max, upper).await,
@@ -167,57 +158,50 @@ async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>
 
 fn segment_at<D: Disk>(log: &LogInner<D>, offset: Offset) -> Option<(Offset, Option<i64>)> {
     let state = log.state.borrow();
-    let segment = state
-        .segments
-        .floor(offset)
-        .filter(|s| offset < s.next_offset)
-        .or_else(|| state.segments.iter().find(|s| s.base_offset > offset))?;
+    let segment = state.segments.at_or_after(offset)?;
     Some((segment.base_offset, segment.max_timestamp_ms.filter(|_| segment.sealed)))
 }
 
-async fn first_in_segment<D: Disk>(
-    store: &ShardLogs<D>,
-    log: &LogInner<D>,
-    base: Offset,
-    timestamp_ms: i64,
-    upper: Offset,
-) -> StorageResult<Option<TimestampOffset>> {
-    index_loader::ensure(store, log, base).await?;
-    let (mut from, size, log_start) = {
-        let state = log.state.borrow();
-        let Some(segment) = state.segments.get(base) else { return Ok(None) };
-        // An index that damage has left incomplete may lead too far.
-        let from = if segment.index_from == 0 && !segment.index.has_gaps { segment.index.times.search_start(timestamp_ms) } else { 0 };
-        (from, segment.size, state.log_start)
-    };
-    loop {
-        let (mut candidate, mut lost) = (None, None);
-        locate(store, log, base, from, size, |batch| {
-            let Some(header) = batch.header else {
-                lost = Some(batch.position);
-                return true;
-            };
-            let reached = header.max_timestamp >= timestamp_ms && Offset::new(header.next_offset()) > log_start;
-            if reached {
-                candidate = Some(ScannedBatch { position: batch.position, end: batch.end, header, marker: batch.marker });
-            } else {
-                lost = None;
+impl<D: Disk> SegmentRef<'_, D> {
+    async fn first_at_or_after(&self, timestamp_ms: i64, upper: Offset) -> Lookup {
+        let SegmentRef { store, log, base } = *self;
+        index_loader::ensure(store, log, base).await?;
+        let (mut from, size, log_start) = {
+            let state = log.state.borrow();
+            let Some(segment) = state.segments.get(base) else { return Ok(None) };
+            // An index that damage has left incomplete may lead too far.
+            let from = if segment.index_from == 0 && !segment.index.has_gaps { segment.index.times.search_start(timestamp_ms) } else { 0 };
+            (from, segment.size, state.log_start)
+        };
+        loop {
+            let (mut candidate, mut lost) = (None, None);
+            self.locate(from, size, |batch| {
+                let Some(header) = batch.header else {
+                    lost = Some(batch.position);
+                    return true;
+                };
+                let reached = header.max_timestamp >= timestamp_ms && Offset::new(header.next_offset()) > log_start;
+                if reached {
+                    candidate = Some(ScannedBatch { position: batch.position, end: batch.end, header, marker: batch.marker });
+                } else {
+                    lost = None;
+                }
+                !reached && Offset::new(header.next_offset()) <= upper
+            })
+            .await?;
+            if let Some(position) = lost.filter(|_| candidate.is_some()) {
+                // The answer may lie in what damage hides right before: its error says so.
+                self.read_range(position, size.min(position.saturating_add(HEADER_BYTES as u32))).await?;
             }
-            !reached && Offset::new(header.next_offset()) <= upper
-        })
-        .await?;
-        if let Some(position) = lost.filter(|_| candidate.is_some()) {
-            // The answer may lie in what damage hides right before: its error says so.
-            scan::read_range(store, log, base, position, size.min(position.saturating_add(HEADER_BYTES as u32))).await?;
+            let Some(batch) = candidate.filter(|b| Offset::new(b.header.next_offset()) <= upper) else { return Ok(None) };
+            let Some(bytes) = self.read_range(batch.position, batch.end).await? else { return Ok(None) };
+            let found = apart(store, &batch, move || first_in_batch(&batch, &bytes, timestamp_ms, log_start)).await;
+            let found = found.map_err(|why| self.corrupt(batch.position, why))?;
+            if found.is_some() {
+                return Ok(found);
+            }
+            from = batch.end;
         }
-        let Some(batch) = candidate.filter(|b| Offset::new(b.header.next_offset()) <= upper) else { return Ok(None) };
-        let Some(bytes) = scan::read_range(store, log, base, batch.position, batch.end).await? else { return Ok(None) };
-        let found = apart(store, &batch, move || first_in_batch(&batch, &bytes, timestamp_ms, log_start)).await;
-        let found = found.map_err(|why| damaged(log, base, &batch, why))?;
-        if found.is_some() {
-            return Ok(found);
-        }
-        from = batch.end;
     }
 }
 
@@ -266,10 +250,6 @@ fn walk_records(batch: &ScannedBatch, bytes: &Bytes, mut visit: impl FnMut(Offse
         }
     }
     Ok(())
-}
-
-fn damaged<D: Disk>(log: &LogInner<D>, base: Offset, batch: &ScannedBatch, why: String) -> StorageError {
-    StorageError::corrupt(&log.path(&name::log_file(base)), Some(u64::from(batch.position)), why)
 }
 
 /// Lookups rebuilt because files were exchanged meanwhile.

@@ -13,12 +13,11 @@ use futures_util::FutureExt;
 
 use super::pieces::{KEPT, Piece, Source};
 use super::read_plan::SegmentRange;
-use super::{reader, scan};
 use crate::io::{Disk, DiskFile, page_cache};
 use crate::limits::READ_AHEAD_BYTES;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::write::segment_writer::segment_file;
-use crate::log::{LogInner, ReadSpan, sums};
+use crate::log::{LogInner, ReadSpan};
 use crate::segment::sums::SUM_BLOCK_BYTES;
 
 /// Whole blocks are read and checked, which wastes too much on a shorter range, unless its reader goes on.
@@ -63,12 +62,12 @@ pub(in crate::log) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
         if is_short || follows || (is_small_step && !store.pieces.may_read_ahead()) || !store.pieces.has_room((to - from) as usize) {
             return None;
         }
-        let cached = reader::send_file(store, log, base).await.ok()??;
+        let cached = store.segment(log, base).send_file().await.ok()??;
         if page_cache::has_pages(cached.as_fd(), u64::from(from), u64::from(if is_small_step { from + 1 } else { to })) {
             return None;
         }
     }
-    sums::load(store, log, base).await.ok().filter(|()| is_same())?;
+    store.segment(log, base).load_sums().await.ok().filter(|()| is_same())?;
     let file = segment_file(store, log, base).await.ok().filter(|_| is_same())?;
     let piece_at = |at: u32, end: u32| store.pieces.find(source, at).or_else(|| begin(store, log, &file, source, at..end));
     let (mut needed, mut at) = (Vec::new(), from);
@@ -103,7 +102,8 @@ pub(in crate::log) async fn read<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D
 }
 
 fn source_of<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<Source> {
-    let generation = scan::generation(log, base).filter(|_| !log.state.borrow().deleted)?;
+    let state = log.state.borrow();
+    let generation = state.segments.get(base).filter(|_| !state.deleted)?.generation;
     Some(Source { tp: log.tp, base, generation, swaps: log.swaps.get() })
 }
 
@@ -111,7 +111,7 @@ fn source_of<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<Source> {
 fn begin<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, file: &D::File, source: Source, wanted: Range<u32>) -> Option<Piece> {
     let start = wanted.start - wanted.start % SUM_BLOCK_BYTES;
     let blocks = start / SUM_BLOCK_BYTES..wanted.end.min(start.saturating_add(PIECE_BYTES_MAX)).div_ceil(SUM_BLOCK_BYTES);
-    let (expected, end) = sums::expected(store, log, source.base, blocks).filter(|(_, end)| *end > wanted.start)?;
+    let (expected, end) = store.segment(log, source.base).expected_sums(blocks).filter(|(_, end)| *end > wanted.start)?;
     let (memory, file) = (store.pieces.buffer((end - start) as usize)?, file.clone());
     let checked = async move {
         let (memory, found) = file.read_summed(u64::from(start)..u64::from(end), SUM_BLOCK_BYTES, memory).await.ok()?;
