@@ -26,7 +26,7 @@ pub(super) async fn among_redos<D: Disk>(
     redos: &BTreeMap<TopicPartition, Redo>,
 ) -> BTreeMap<TopicPartition, PathBuf> {
     let needs = |(tp, redo): (&TopicPartition, &Redo)| {
-        let placed = redo.segments().iter().filter(|segment| !segment.placed.is_empty());
+        let placed = redo.segments.iter().filter(|segment| !segment.placed.is_empty());
         let mut needs = table.get(tp).map(Needs::of).unwrap_or_default();
         needs.segments.extend(placed.map(|segment| segment.base_offset));
         needs.flushed = Flushed::before(redo, table.get(tp));

@@ -96,23 +96,29 @@ pub struct RedoBatch {
 }
 
 /// Redo of one partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Redo {
     /// What the checkpoint says; `None` when there was none.
     saved: Option<RecoveryPoint>,
-    start: RecoveryPoint,
-    end: RecoveryPoint,
+    /// Where the log begins that is written: the checkpoint, or the first entry of a partition that had none.
+    pub(crate) start: RecoveryPoint,
+    /// Where the log ends.
+    pub(crate) end: RecoveryPoint,
     epoch: LeaderEpoch,
-    segments: Vec<RedoSegment>,
-    batches: Vec<RedoBatch>,
-    /// Bytes of the block that holds the start, up to the start, from an image.
-    head: Option<Vec<u8>>,
-    stopped: Option<String>,
+    /// What is to be written, in order.
+    pub(crate) segments: Vec<RedoSegment>,
+    /// The batches in it.
+    pub(crate) batches: Vec<RedoBatch>,
+    /// Bytes of the block that holds the start, up to the start, when the journal has an image of it.
+    pub(crate) head: Option<Vec<u8>>,
+    /// Why the partition stopped, if it did.
+    pub(crate) stopped: Option<String>,
     /// The log was truncated: its files may be longer than it.
     went_back: bool,
     /// The journal has an anchor: the files may have loose batches after the end.
     anchored: bool,
-    lone_end: Offset,
+    /// The end of the last entry taken that a leader may have acknowledged alone.
+    pub(crate) lone_end: Offset,
     alignment: u32,
 }
 
@@ -120,35 +126,7 @@ impl Redo {
     /// Starts at a partition's checkpoint; `epoch` is the newest leader epoch below it.
     pub fn new(saved: Option<RecoveryPoint>, epoch: LeaderEpoch, alignment: u32) -> Redo {
         let start = saved.unwrap_or_default();
-        Redo {
-            saved,
-            start,
-            end: start,
-            epoch,
-            segments: Vec::new(),
-            batches: Vec::new(),
-            head: None,
-            stopped: None,
-            went_back: false,
-            anchored: false,
-            lone_end: Offset::ZERO,
-            alignment,
-        }
-    }
-
-    /// Where the log begins that is written: the checkpoint, or the first entry of a partition that had none.
-    pub fn start(&self) -> RecoveryPoint {
-        self.start
-    }
-
-    /// Where the log ends.
-    pub fn end(&self) -> RecoveryPoint {
-        self.end
-    }
-
-    /// The end of the last entry taken that a leader may have acknowledged alone.
-    pub(crate) fn lone_end(&self) -> Offset {
-        self.lone_end
+        Redo { saved, start, end: start, epoch, alignment, ..Redo::default() }
     }
 
     /// Whether a segment's file has bytes after the end, which only this journal can have put there.
@@ -166,16 +144,6 @@ impl Redo {
         self.anchored && self.stopped.is_none()
     }
 
-    /// What is to be written, in order.
-    pub fn segments(&self) -> &[RedoSegment] {
-        &self.segments
-    }
-
-    /// The batches in it.
-    pub fn batches(&self) -> &[RedoBatch] {
-        &self.batches
-    }
-
     /// The checksums that the checkpoint has of the bytes before its point, carried on over what was taken. They do not come from the disk:
     /// what the disk has damaged below the old point shows against them.
     pub fn sums(&self, saved: &SavedSums) -> SavedSums {
@@ -189,16 +157,6 @@ impl Redo {
         let mut sums = SegmentSums::from_saved(&before, last.start);
         last.extend_sums(&mut sums);
         sums.to_saved(end, sums.marks().sum_at(end))
-    }
-
-    /// The block that holds the start, up to the start, when the journal has an image of it.
-    pub fn head(&self) -> Option<&[u8]> {
-        self.head.as_deref()
-    }
-
-    /// Why the partition stopped, if it did.
-    pub fn stopped(&self) -> Option<&str> {
-        self.stopped.as_deref()
     }
 
     /// True when nothing has to be written.
@@ -241,7 +199,7 @@ impl Redo {
     }
 
     fn offer_batch(&mut self, entry: &EntryHeader, data: &Bytes) -> Result<RedoVerdict, String> {
-        let position = u32::try_from(entry.position.get()).map_err(|_| "position beyond a segment".to_string())?;
+        let position = u32::try_from(entry.position.get()).or(Err("position beyond a segment"))?;
         let end = u32::try_from(data.len()).ok().and_then(|len| position.checked_add(len)).ok_or("longer than a segment")?;
         if self.saved.is_some_and(|saved| (entry.segment_base, end) <= (saved.segment_base, saved.position)) {
             return Ok(RedoVerdict::Skipped);
@@ -257,14 +215,14 @@ impl Redo {
 
     /// The arena also has batches that were bound since, and unacknowledged ones after a batch that it had no room for.
     fn offer_loose(&mut self, entry: &EntryHeader, data: &Bytes) -> Result<RedoVerdict, String> {
-        let position = u32::try_from(entry.position.get()).map_err(|_| "position beyond a segment".to_string())?;
+        let position = u32::try_from(entry.position.get()).or(Err("position beyond a segment"))?;
         let at = RecoveryPoint { segment_base: entry.segment_base, position, offset: entry.base_offset };
         if self.continues_at(&at) { self.offer_batch(entry, data) } else { Ok(RedoVerdict::Skipped) }
     }
 
     fn offer_placed(&mut self, entry: &EntryHeader, data: &Bytes) -> Result<RedoVerdict, String> {
         self.anchored = true;
-        let mut position = u32::try_from(entry.position.get()).map_err(|_| "position beyond a segment".to_string())?;
+        let mut position = u32::try_from(entry.position.get()).or(Err("position beyond a segment"))?;
         let mut placed = Placed::decode(position, data.clone())?;
         let batches = std::mem::take(&mut placed.batches);
         // All of them are taken or none, because the checksums are of all.
@@ -345,7 +303,7 @@ impl Redo {
     }
 
     fn offer_image(&mut self, entry: &EntryHeader, data: &[u8]) -> Result<RedoVerdict, String> {
-        let position = u32::try_from(entry.position.get()).map_err(|_| "position beyond a segment".to_string())?;
+        let position = u32::try_from(entry.position.get()).or(Err("position beyond a segment"))?;
         let end = u32::try_from(data.len()).ok().and_then(|len| position.checked_add(len)).ok_or("longer than a segment")?;
         let Some(saved) = self.saved else {
             // Nothing was ever checkpointed, so all of the block is in the journal before this.
@@ -405,9 +363,9 @@ mod tests {
         assert_eq!(offer(&mut redo, 0, 0, 0, 2, 1), RedoVerdict::Skipped);
         assert_eq!(offer(&mut redo, 0, size, 2, 2, 1), RedoVerdict::Taken);
         assert_eq!(offer(&mut redo, 4, 0, 4, 2, 1), RedoVerdict::Taken);
-        assert_eq!(redo.end(), point(4, size, 6));
+        assert_eq!(redo.end, point(4, size, 6));
         assert_eq!(
-            redo.segments().iter().map(|s| (s.base_offset.get(), s.start, s.end - s.start)).collect::<Vec<_>>(),
+            redo.segments.iter().map(|s| (s.base_offset.get(), s.start, s.end - s.start)).collect::<Vec<_>>(),
             [(0, size, size), (4, 0, size)]
         );
     }
@@ -416,7 +374,7 @@ mod tests {
     fn a_partition_without_checkpoint_starts_with_its_first_batch() {
         let mut redo = Redo::new(None, LeaderEpoch::new(-1), 4096);
         assert_eq!(offer(&mut redo, 7, 0, 7, 1, 0), RedoVerdict::Taken);
-        assert_eq!((redo.start(), redo.end().offset.get()), (point(7, 0, 7), 8));
+        assert_eq!((redo.start, redo.end.offset.get()), (point(7, 0, 7), 8));
         let mut torn = Redo::new(None, LeaderEpoch::new(-1), 4096);
         assert_eq!(offer(&mut torn, 7, 100, 9, 1, 0), RedoVerdict::Stopped);
     }
@@ -428,7 +386,7 @@ mod tests {
         for (segment, position, offset) in [(0, 0, 3), (0, size, 9), (10, 0, 20)] {
             assert_eq!(offer(&mut redo, segment, position, offset, 1, 1), RedoVerdict::Taken, "{offset}");
         }
-        assert_eq!((redo.start(), redo.end()), (point(0, 0, 0), point(10, size, 21)));
+        assert_eq!((redo.start, redo.end), (point(0, 0, 0), point(10, size, 21)));
     }
 
     #[test]
@@ -443,7 +401,7 @@ mod tests {
                 "{segment} {position} {offset} {epoch}"
             );
             assert_eq!(offer(&mut redo, 0, size, 1, 1, 1), RedoVerdict::Stopped, "nothing is taken behind a stop");
-            assert_eq!(redo.end(), point(0, size, 1));
+            assert_eq!(redo.end, point(0, size, 1));
         }
         let mut redo = Redo::new(None, LeaderEpoch::new(-1), 4096);
         let mut bad = batch(0, 1, 1);
@@ -463,8 +421,8 @@ mod tests {
         let mut again = vec![3; 100];
         again.extend_from_slice(&batch(5, 1, 1));
         assert_eq!(redo.offer(&entry(EntryKind::BlockImage, 0, 4096, 6, 5), &again.into()), RedoVerdict::Skipped);
-        assert_eq!(redo.head(), Some(&[2; 100][..]));
-        assert_eq!(redo.end(), point(0, 4196 + size, 6));
+        assert_eq!(redo.head.as_deref(), Some(&[2; 100][..]));
+        assert_eq!(redo.end, point(0, 4196 + size, 6));
     }
 
     #[test]
@@ -475,8 +433,8 @@ mod tests {
             offer(&mut redo, 0, i * size, i64::from(i), 1, 1);
         }
         assert_eq!(offer(&mut redo, 0, size, 1, 1, 2), RedoVerdict::Taken);
-        assert_eq!(redo.end(), point(0, 2 * size, 2));
-        assert_eq!(redo.segments()[0].batches.concat(), [batch(0, 1, 1), batch(1, 1, 2)].concat());
+        assert_eq!(redo.end, point(0, 2 * size, 2));
+        assert_eq!(redo.segments[0].batches.concat(), [batch(0, 1, 1), batch(1, 1, 2)].concat());
     }
 
     #[test]

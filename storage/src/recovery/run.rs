@@ -483,7 +483,16 @@ async fn list_all<D: Disk>(
                     continue;
                 }
             };
-            let files = match settle_compaction(disk, &dir.partition(*tp), files, report).await {
+            // Finishes or undoes a compaction that was interrupted.
+            let (folder, notes) = (dir.partition(*tp), &mut report.notes);
+            let settled = async {
+                if !swap::settle(disk, &folder, &files).await? {
+                    return Ok(files);
+                }
+                notes.push(format!("{}: completed an interrupted compaction", folder.display()));
+                Ok::<_, StorageError>(disk.list_dir(&folder).await?)
+            };
+            let files = match settled.await {
                 Ok(files) => files,
                 // This concerns one log only: without a listing, opening it returns the same error.
                 Err(error) if error.is_of_one_log() => {
@@ -502,20 +511,6 @@ async fn list_all<D: Disk>(
     Ok(stale_snapshots)
 }
 
-/// Finishes or undoes a compaction that was interrupted; returns the files that are there then.
-async fn settle_compaction<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    files: Vec<DirEntry>,
-    report: &mut RecoveryReport,
-) -> StorageResult<Vec<DirEntry>> {
-    if !swap::settle(disk, dir, &files).await? {
-        return Ok(files);
-    }
-    report.notes.push(format!("{}: completed an interrupted compaction", dir.display()));
-    Ok(disk.list_dir(dir).await?)
-}
-
 /// The segments among a partition's files. What comes after the recovered end is removed when it is empty, and else kept for inspection:
 /// when it was acknowledged, the start is refused.
 async fn segments_of<D: Disk>(
@@ -531,14 +526,13 @@ async fn segments_of<D: Disk>(
         let path = dir.partition(tp).join(&file.name);
         match name::parse(&file.name) {
             FileKind::Log(base) => {
-                let lost = match !is_odd && is_beyond(&point, base, file.size_bytes) {
-                    false => false,
-                    true => match log_continues(disk, &path, &point, base).await {
+                let lost = !is_odd
+                    && is_beyond(&point, base, file.size_bytes)
+                    && match log_continues(disk, &path, &point, base).await {
                         // This concerns one log only: opening it returns the same error.
                         Err(error) if error.is_of_one_log() => false,
                         found => found?,
-                    },
-                };
+                    };
                 if lost {
                     let known = if base == point.segment_base { point.position } else { 0 };
                     return Err(journal_cut(&dir.journals(), &path, file.size_bytes - u64::from(known)));
@@ -550,11 +544,8 @@ async fn segments_of<D: Disk>(
                 } else {
                     let aside = dir.partition(tp).join(name::cut_file(base, generation));
                     disk.rename(&path, &aside).await?;
-                    report.notes.push(format!(
-                        "{} starts after the recovered end of the log and was moved to {}",
-                        path.display(),
-                        aside.display()
-                    ));
+                    let (from, to) = (path.display(), aside.display());
+                    report.notes.push(format!("{from} starts after the recovered end of the log and was moved to {to}"));
                 }
             }
             FileKind::OffsetIndex(base) | FileKind::TimeIndex(base) | FileKind::Sums(base) if base > point.segment_base => {

@@ -30,15 +30,15 @@ pub(super) struct Flushed {
 impl Flushed {
     /// What a redo expects in the files. `saved` is the entry that it continues.
     pub(super) fn before(redo: &Redo, saved: Option<&CheckpointEntry>) -> Vec<Flushed> {
-        let checkpointed = Flushed::checkpointed(redo, saved.filter(|saved| saved.point == redo.start()).map(|saved| &saved.sums));
-        checkpointed.into_iter().chain(redo.segments().iter().filter_map(Flushed::placed)).collect()
+        let checkpointed = Flushed::checkpointed(redo, saved.filter(|saved| saved.point == redo.start).map(|saved| &saved.sums));
+        checkpointed.into_iter().chain(redo.segments.iter().filter_map(Flushed::placed)).collect()
     }
 
     fn checkpointed(redo: &Redo, sums: Option<&SavedSums>) -> Option<Flushed> {
-        let point = redo.start();
+        let point = redo.start;
         // The image of the last block is written back only to a segment that the redo continues.
-        let is_continued = redo.segments().first().is_none_or(|first| first.base_offset == point.segment_base);
-        let rest = redo.head().unwrap_or_default().to_vec();
+        let is_continued = redo.segments.first().is_none_or(|first| first.base_offset == point.segment_base);
+        let rest = redo.head.as_deref().unwrap_or_default().to_vec();
         let end = point.position.checked_sub(rest.len() as u32).filter(|_| is_continued).unwrap_or(point.position);
         let rest = if end < point.position { rest } else { Vec::new() };
         let sum = sums.and_then(|sums| match end.is_multiple_of(SUM_BLOCK_BYTES) {

@@ -91,11 +91,10 @@ impl<D: Disk> FileCache<D> {
         }
     }
 
-    /// Closes the files that were idle longest: descriptors are short.
+    /// Closes the files that were idle longest.
     pub(crate) fn shed(&mut self, files: usize) {
         for _ in 0..files {
-            let Some((_, idlest)) = self.idle.first_key_value() else { return };
-            let idlest = *idlest;
+            let Some((_, &idlest)) = self.idle.first_key_value() else { return };
             self.close(&idlest);
         }
     }
@@ -117,12 +116,7 @@ impl<D: Disk> FileCache<D> {
 
     fn put(&mut self, key: (SegmentKey, Kind), file: Open<D>) {
         self.close(&key);
-        while self.open.len() >= self.files_max
-            && let Some((_, idlest)) = self.idle.first_key_value()
-        {
-            let idlest = *idlest;
-            self.close(&idlest);
-        }
+        self.shed((self.open.len() + 1).saturating_sub(self.files_max));
         self.tick += 1;
         self.open.insert(key, (file, self.tick));
         self.idle.insert(self.tick, key);
@@ -162,9 +156,8 @@ impl IndexCache {
         let mut surplus = Vec::new();
         while self.bytes > bytes_max
             && self.loaded.len() > 1
-            && let Some((_, key)) = self.by_age.first_key_value()
+            && let Some((_, &key)) = self.by_age.first_key_value()
         {
-            let key = *key;
             self.forget(key);
             surplus.push(key);
         }

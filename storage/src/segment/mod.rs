@@ -17,7 +17,7 @@ use sums::{SegmentSums, SumMarks, VerifiedBlocks};
 use time_index::{TimeEntry, TimeIndex};
 
 /// State of one segment.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Segment {
     /// Offset of the first batch it may hold; its name.
     pub base_offset: Offset,
@@ -76,34 +76,7 @@ pub struct Segment {
 impl Segment {
     /// A new segment without a file.
     pub fn new(base_offset: Offset) -> Segment {
-        Segment {
-            base_offset,
-            next_offset: base_offset,
-            size: 0,
-            written: 0,
-            flushed: 0,
-            placed: 0,
-            sealed: false,
-            trimmed: false,
-            first_append_ms: None,
-            first_timestamp_ms: None,
-            last_append_ms: None,
-            oldest_timestamp: None,
-            generation: 0,
-            on_disk: false,
-            allocated: 0,
-            extended: 0,
-            index: SegmentIndex::default(),
-            index_from: 0,
-            unloaded_bytes: 0,
-            index_saved: 0,
-            max_timestamp_ms: Some(i64::MIN),
-            sums: SegmentSums::default(),
-            sum_marks: SumMarks::default(),
-            sums_saved: 0,
-            verified: VerifiedBlocks::default(),
-            sent: 0,
-        }
+        Segment { base_offset, next_offset: base_offset, max_timestamp_ms: Some(i64::MIN), ..Segment::default() }
     }
 
     /// A segment that is on the disk with `size` durable bytes; its indexes are not loaded.

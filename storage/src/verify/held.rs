@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use coreline_wire::record::{Origin, RawBatch};
 
-use super::{Fate, Finding, Item, Severity, Visitor, of_error};
+use super::{Fate, Finding, Item, Severity, Visitor};
 use crate::checkpoint::table::{CheckpointEntry, CheckpointTable, RecoveryPoint};
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::{StorageError, StorageResult};
@@ -43,57 +43,58 @@ pub(super) struct Held {
 
 impl Held {
     /// Whether a segment file has batches that the journals have lost. `table` is the end of the log according to the checkpoint.
-    pub(super) async fn lacks(&self, disk: &OfflineDisk, table: Option<RecoveryPoint>, (log, base, size): (&Path, Offset, u64)) -> bool {
+    pub(super) async fn lacks(&self, table: Option<RecoveryPoint>, (log, base, size): (&Path, Offset, u64)) -> bool {
         let (end, longer) = match &self.redo {
-            Some(redo) => (Some(redo.end()), redo.is_exceeded_by(base, size)),
+            Some(redo) => (Some(redo.end), redo.is_exceeded_by(base, size)),
             None => (table, table.is_some_and(|point| is_beyond(&point, base, size))),
         };
         match end.filter(|_| longer) {
-            Some(end) => log_continues(disk, log, &end, base).await.unwrap_or(false),
+            Some(end) => log_continues(&OfflineDisk, log, &end, base).await.unwrap_or(false),
             None => false,
         }
     }
 
     /// The same for an anchored log, whose file may be longer without a loss. Its checksums cover only what was durable in a journal.
-    pub(super) async fn lacks_summed(&self, disk: &OfflineDisk, dir: &Path, tp: TopicPartition, base: Offset) -> bool {
-        let Some(end) = self.redo.as_ref().map(Redo::end).filter(|end| end.segment_base <= base && !self.stopped) else { return false };
-        let Ok(Some(file)) = disk.read_file(&dir.join(name::sums_file(base)), SUMS_FILE_BYTES_MAX).await else { return false };
+    pub(super) async fn lacks_summed(&self, dir: &Path, tp: TopicPartition, base: Offset) -> bool {
+        let Some(end) = self.redo.as_ref().map(|redo| redo.end).filter(|end| end.segment_base <= base && !self.stopped) else {
+            return false;
+        };
+        let Ok(Some(file)) = OfflineDisk.read_file(&dir.join(name::sums_file(base)), SUMS_FILE_BYTES_MAX).await else { return false };
         let known = if base == end.segment_base { end.position } else { 0 };
         self.is_anchored && decode_signed(base, tp, &file).is_ok_and(|sidecar| sidecar.sums.end() > known)
     }
 
     /// Reports and keeps the records that the next start will write from this journal.
-    async fn keep(&mut self, (disk, dir): (&OfflineDisk, &DataDir), journal: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) {
+    async fn keep(&mut self, dir: &DataDir, journal: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) {
         let Some(redo) = &mut self.redo else { return };
-        if let Some(why) = redo.stopped()
+        if let Some(why) = redo.stopped.as_deref()
             && !std::mem::replace(&mut self.stopped, true)
         {
             // The next start keeps the records before this point and loses the ones after it.
-            let why = format!("records of partition {tp} are skipped from here on: {why}");
-            visitor.item(Item::Finding(Finding { severity: Severity::Damage, path: journal.to_path_buf(), position: None, why }));
+            visitor.report(Severity::Damage, journal, format!("records of partition {tp} are skipped from here on: {why}"));
         }
         if redo.is_empty() {
             return;
         }
-        if let Some(bytes) = redo.head() {
-            let start = u64::from(redo.start().position) - bytes.len() as u64;
+        if let Some(bytes) = redo.head.as_deref() {
+            let start = u64::from(redo.start.position) - bytes.len() as u64;
             self.head = Some(Head { start, bytes: bytes.to_vec() });
         }
         visitor.item(Item::Held {
             tp,
-            batches: redo.batches().len() as u64,
-            records: redo.batches().iter().map(|batch| batch.header.record_count.max(0) as u64).sum(),
-            bytes: redo.segments().iter().map(|segment| u64::from(segment.end - segment.start)).sum(),
+            batches: redo.batches.len() as u64,
+            records: redo.batches.iter().map(|batch| batch.header.record_count.max(0) as u64).sum(),
+            bytes: redo.segments.iter().map(|segment| u64::from(segment.end - segment.start)).sum(),
         });
-        for segment in redo.segments() {
+        for segment in &redo.segments {
             let path = dir.partition(tp).join(name::log_file(segment.base_offset));
-            let batches = || redo.batches().iter().filter(|batch| batch.at.segment_base == segment.base_offset);
-            let found = bytes_of(disk, &path, segment, batches()).await.unwrap_or_else(|error| vec![Err(error)]);
+            let batches = || redo.batches.iter().filter(|batch| batch.at.segment_base == segment.base_offset);
+            let found = bytes_of(&path, segment, batches()).await.unwrap_or_else(|error| vec![Err(error)]);
             for (batch, bytes) in batches().zip(found) {
                 match bytes {
                     Ok(bytes) if visitor.wants_journal_batches() => self.batches.push((batch.at, bytes)),
                     Ok(_) => {}
-                    Err(error) => visitor.item(Item::Finding(of_error(&path, Severity::Damage, &error))),
+                    Err(error) => visitor.report_error(&path, Severity::Damage, &error),
                 }
             }
         }
@@ -104,14 +105,13 @@ impl Held {
 
 /// The batches that a redo adds to a segment. Those in placed blocks are read from its file, and compared with what the journal says.
 async fn bytes_of(
-    disk: &OfflineDisk,
     path: &Path,
     segment: &RedoSegment,
     batches: impl Iterator<Item = &RedoBatch>,
 ) -> StorageResult<Vec<StorageResult<Bytes>>> {
     let Some(rest) = segment.after_placed() else { return Ok(segment.batches.iter().cloned().map(Ok).collect()) };
     let from = segment.start.min(rest.start);
-    let mut bytes = disk.open(path, OpenMode::Read).await?.read_at(u64::from(from), (rest.start - from) as usize).await?;
+    let mut bytes = OfflineDisk.open(path, OpenMode::Read).await?.read_at(u64::from(from), (rest.start - from) as usize).await?;
     if bytes.len() < (rest.start - from) as usize {
         return Err(StorageError::corrupt(path, None, format!("the file ends before position {}, up to which it was flushed", rest.start)));
     }
@@ -159,8 +159,8 @@ impl Head {
 
 /// Reports the entries that a start has deferred, and the missing segments that only they know of.
 pub(super) async fn deferred(dir: &DataDir, tp: TopicPartition, entry: Option<&CheckpointEntry>, visitor: &mut dyn Visitor) {
-    let why = "these records of the journal wait for the folder of their partition; the first start that can use it adds them".to_string();
-    visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.deferred(tp), position: None, why }));
+    let why = "these records of the journal wait for the folder of their partition; the first start that can use it adds them";
+    visitor.report(Severity::Note, dir.deferred(tp), why);
     if !visitor.wants(tp) || visitor.fate(tp) != Fate::Exists {
         return;
     }
@@ -172,21 +172,21 @@ pub(super) async fn deferred(dir: &DataDir, tp: TopicPartition, entry: Option<&C
         let path = dir.partition(tp).join(name::log_file(base));
         if OfflineDisk.open(&path, OpenMode::Read).await.is_err_and(|error| error.is_not_found()) {
             let why = format!("the file is missing, but {} refers to its records", dir.deferred(tp).display());
-            visitor.item(Item::Finding(Finding { severity: Severity::Damage, path, position: None, why }));
+            visitor.report(Severity::Damage, path, why);
         }
     }
 }
 
 /// Reads a journal. Returns its report unless the journal is damaged.
 pub(super) async fn journal(
-    (disk, dir): (&OfflineDisk, &DataDir),
-    (path, id): (&Path, JournalId),
+    dir: &DataDir,
+    id: JournalId,
     table: &CheckpointTable,
     coverage: Option<&Coverage>,
     all: &mut AllHeld,
     visitor: &mut dyn Visitor,
 ) -> Option<ReplayReport> {
-    let name = &id.to_string();
+    let (name, path) = (&id.to_string(), &dir.journal(id));
     let needless = |generation| coverage.map_or(0, |coverage| coverage.needless(id, generation));
     let drained = |generation| coverage.is_some_and(|coverage| coverage.is_drained(id, generation));
     let mut take = |frame: FrameId, header: EntryHeader, data: &Bytes| {
@@ -199,27 +199,31 @@ pub(super) async fn journal(
             let entry = table.get(&header.partition);
             if visitor.fate(header.partition) == Fate::Exists && !coverage.is_some_and(|coverage| coverage.is_void(id, frame, entry)) {
                 let redo = held.redo.get_or_insert_with(|| {
-                    Redo::new(entry.map(|e| e.point), entry.map_or(LeaderEpoch::NONE, |e| e.epochs.latest()), disk.alignment() as u32)
+                    Redo::new(
+                        entry.map(|e| e.point),
+                        entry.map_or(LeaderEpoch::NONE, |e| e.epochs.latest()),
+                        OfflineDisk.alignment() as u32,
+                    )
                 });
                 redo.offer(&header, data);
             }
         }
         Ok(())
     };
-    let replayed = journal::replay(disk, path, &needless, &mut take).await;
+    let replayed = journal::replay(&OfflineDisk, path, &needless, &mut take).await;
     let report = match replayed {
         Err(StorageError::Closed) => return None,
         Err(error) => {
-            visitor.item(Item::Finding(of_error(path, Severity::Damage, &error)));
+            visitor.report_error(path, Severity::Damage, &error);
             return None;
         }
         Ok(report) => report,
     };
     for (tp, held) in all.iter_mut() {
-        held.keep((disk, dir), path, *tp, visitor).await;
+        held.keep(dir, path, *tp, visitor).await;
     }
     if let Some(why) = report.lost_end_text().filter(|_| !drained(report.generation)) {
-        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: path.to_path_buf(), position: None, why }));
+        visitor.report(Severity::Note, path, why);
     }
     visitor.item(Item::Journal { journal: name, generation: report.generation, frames: report.frames, entries: report.entries });
     let (file, position, severity, why) = match &report.end {

@@ -20,7 +20,6 @@ use crate::disks::staging;
 use crate::error::{StorageError, StorageResult};
 use crate::io::{DirEntry, Disk, OfflineDisk};
 use crate::journal::EntryHeader;
-use crate::log::producer_state::ProducerTable;
 use crate::recovery::run::Coverage;
 use crate::segment::name::{self, FileKind};
 pub use copies::damaged_copy;
@@ -217,6 +216,18 @@ impl<F: FnMut(Item<'_>)> Visitor for F {
     }
 }
 
+impl dyn Visitor + '_ {
+    /// Reports a finding about a whole file or directory.
+    fn report(&mut self, severity: Severity, path: impl Into<PathBuf>, why: impl Into<String>) {
+        self.item(Item::Finding(Finding { severity, path: path.into(), position: None, why: why.into() }));
+    }
+
+    /// Reports an error. The path is the one in the error, if it has one.
+    fn report_error(&mut self, path: &Path, severity: Severity, error: &StorageError) {
+        self.item(Item::Finding(of_error(path, severity, error)));
+    }
+}
+
 /// Passes on all items except findings; for files that no start reads.
 struct NoFindings<'v>(&'v mut dyn Visitor);
 
@@ -234,37 +245,34 @@ impl Visitor for NoFindings<'_> {
 
 /// Verifies the whole directory. Fails only if the directory itself cannot be read.
 pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> StorageResult<()> {
-    let disk = OfflineDisk;
-    if let Err(error) = dir.read_meta(&disk).await.and_then(|meta| match meta {
-        Some(_) => Ok(()),
-        None => Err(StorageError::corrupt(dir.root(), None, "the directory has no identity (meta.a or meta.b): is this a data directory?")),
-    }) {
-        visitor.item(Item::Finding(of_error(dir.root(), Severity::Damage, &error)));
+    let no_identity =
+        || StorageError::corrupt(dir.root(), None, "the directory has no identity (meta.a or meta.b): is this a data directory?");
+    if let Err(error) = dir.read_meta(&OfflineDisk).await.and_then(|meta| meta.ok_or_else(no_identity)) {
+        visitor.report_error(dir.root(), Severity::Damage, &error);
     }
     copies::clean_shutdown(dir, visitor).await;
-    copies::identity_and_tables(dir, &table_names(&disk, dir).await.unwrap_or_default(), visitor).await;
-    let (table, coverage) = tables(&disk, dir, visitor).await.unwrap_or_else(|error| {
-        visitor.item(Item::Finding(of_error(&dir.root().join("checkpoint"), Severity::Damage, &error)));
+    copies::identity_and_tables(dir, &table_names(&OfflineDisk, dir).await.unwrap_or_default(), visitor).await;
+    let (table, coverage) = tables(dir, visitor).await.unwrap_or_else(|error| {
+        visitor.report_error(&dir.root().join("checkpoint"), Severity::Damage, &error);
         (CheckpointTable::new(), None)
     });
     let mut all_held = AllHeld::new();
-    for id in dir.list_journals(&disk).await.unwrap_or_default() {
-        let path = dir.journal(id);
-        let replayed = held::journal((&disk, dir), (&path, id), &table, coverage.as_ref(), &mut all_held, visitor).await;
-        copies::journal_state(&path, visitor).await;
+    for id in dir.list_journals(&OfflineDisk).await.unwrap_or_default() {
+        let replayed = held::journal(dir, id, &table, coverage.as_ref(), &mut all_held, visitor).await;
+        copies::journal_state(&dir.journal(id), visitor).await;
         if let (Some(coverage), Some(replayed)) = (&coverage, replayed)
             && let Err(error) = coverage.check(dir, id, &replayed)
         {
-            visitor.item(Item::Finding(of_error(dir.root(), Severity::Damage, &error)));
+            visitor.report_error(dir.root(), Severity::Damage, &error);
         }
     }
-    let mut partitions: Vec<TopicPartition> = dir.list_partitions(&disk).await?;
-    let staged = staging::list(&disk, dir).await?;
+    let mut partitions: Vec<TopicPartition> = dir.list_partitions(&OfflineDisk).await?;
+    let staged = staging::list(&OfflineDisk, dir).await?;
     for (tp, state) in &staged {
-        let why = "the partition was moving between data directories; the next start goes on with that".to_string();
-        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: state.path(dir, *tp), position: None, why }));
+        let why = "the partition was moving between data directories; the next start goes on with that";
+        visitor.report(Severity::Note, state.path(dir, *tp), why);
     }
-    for tp in dir.list_deferred(&disk).await? {
+    for tp in dir.list_deferred(&OfflineDisk).await? {
         held::deferred(dir, tp, table.get(&tp), visitor).await;
     }
     partitions.extend(table.keys().chain(all_held.keys()).filter(|tp| staged.iter().all(|(moving, _)| moving != *tp)));
@@ -275,24 +283,24 @@ pub async fn walk(dir: &DataDir, visitor: &mut dyn Visitor) -> StorageResult<()>
             break;
         }
         if visitor.wants(tp) {
-            partition(&disk, &dir.partition(tp), tp, table.get(&tp), all_held.remove(&tp), visitor).await;
+            partition(&dir.partition(tp), tp, table.get(&tp), all_held.remove(&tp), visitor).await;
         }
     }
     Ok(())
 }
 
 /// Merges all tables, with newer entries replacing older ones. Also returns how far they cover the journals.
-async fn tables(disk: &OfflineDisk, dir: &DataDir, visitor: &mut dyn Visitor) -> StorageResult<(CheckpointTable, Option<Coverage>)> {
+async fn tables(dir: &DataDir, visitor: &mut dyn Visitor) -> StorageResult<(CheckpointTable, Option<Coverage>)> {
     let mut read = Vec::new();
     let mut files = Vec::new();
     let mut alone = Vec::new();
-    let names = table_names(disk, dir).await?;
-    let journals = dir.list_journals(disk).await.unwrap_or_default();
+    let names = table_names(&OfflineDisk, dir).await?;
+    let journals = dir.list_journals(&OfflineDisk).await.unwrap_or_default();
     if !names.iter().any(|name| name == BASE_NAME) && !journals.is_empty() {
-        visitor.item(Item::Finding(of_error(dir.root(), Severity::Damage, &crate::recovery::run::tables_lost(dir))));
+        visitor.report_error(dir.root(), Severity::Damage, &crate::recovery::run::tables_lost(dir));
     }
     for name in names {
-        match CheckpointFile::open(disk, dir, &name).await {
+        match CheckpointFile::open(&OfflineDisk, dir, &name).await {
             Ok((file, Some(table))) => {
                 if let Err(error) = file.check_alone() {
                     alone.push((file.sequence(), error));
@@ -301,14 +309,14 @@ async fn tables(disk: &OfflineDisk, dir: &DataDir, visitor: &mut dyn Visitor) ->
                 files.push(file);
             }
             Ok((_, None)) => {}
-            Err(error) => visitor.item(Item::Finding(of_error(dir.root(), Severity::Damage, &error))),
+            Err(error) => visitor.report_error(dir.root(), Severity::Damage, &error),
         }
     }
     // A table older than the base was about to be removed, so damage to it is only a note.
     let base = read.iter().find(|(_, name, _)| name == BASE_NAME).map_or(0, |(sequence, ..)| *sequence);
     for (sequence, error) in alone {
         let severity = if sequence >= base { Severity::Damage } else { Severity::Note };
-        visitor.item(Item::Finding(of_error(dir.root(), severity, &error)));
+        visitor.report_error(dir.root(), severity, &error);
     }
     let lost = read.iter().filter(|(sequence, ..)| *sequence > base).filter_map(|(_, name, _)| JournalId::parse(name));
     let mut lost: Vec<PathBuf> = lost.filter(|id| !journals.contains(id)).map(|id| dir.journal(id)).collect();
@@ -316,7 +324,7 @@ async fn tables(disk: &OfflineDisk, dir: &DataDir, visitor: &mut dyn Visitor) ->
         lost.push(dir.journals());
     }
     for path in lost {
-        visitor.item(Item::Finding(of_error(dir.root(), Severity::Damage, &crate::recovery::run::journal_lost(dir, &path))));
+        visitor.report_error(dir.root(), Severity::Damage, &crate::recovery::run::journal_lost(dir, &path));
     }
     let base_file = read.iter().position(|(_, name, _)| name == BASE_NAME).map(|at| &files[at]);
     let coverage = base_file.map(|base| Coverage::new(base, files.iter()));
@@ -332,17 +340,10 @@ async fn tables(disk: &OfflineDisk, dir: &DataDir, visitor: &mut dyn Visitor) ->
 }
 
 /// Verifies one partition: its segments, then the records that only the journals have.
-async fn partition(
-    disk: &OfflineDisk,
-    dir: &Path,
-    tp: TopicPartition,
-    entry: Option<&CheckpointEntry>,
-    held: Option<Held>,
-    visitor: &mut dyn Visitor,
-) {
+async fn partition(dir: &Path, tp: TopicPartition, entry: Option<&CheckpointEntry>, held: Option<Held>, visitor: &mut dyn Visitor) {
     let why = match visitor.fate(tp) {
         Fate::Exists => {
-            segments(disk, dir, tp, entry, held.as_ref(), visitor).await;
+            segments(dir, tp, entry, held.as_ref(), visitor).await;
             for (at, bytes) in held.map(|held| held.batches).unwrap_or_default() {
                 if visitor.continues()
                     && let Ok(header) = BatchHeader::parse(&bytes)
@@ -358,24 +359,17 @@ async fn partition(
             "belongs to a partition that is not in the cluster metadata: the next start ignores it; if its topic was deleted, remove the directory"
         }
     };
-    if disk.list_dir(dir).await.is_ok() {
-        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.to_path_buf(), position: None, why: why.to_string() }));
-        segments(disk, dir, tp, entry, None, &mut NoFindings(visitor)).await;
+    if OfflineDisk.list_dir(dir).await.is_ok() {
+        visitor.report(Severity::Note, dir, why);
+        segments(dir, tp, entry, None, &mut NoFindings(visitor)).await;
     }
 }
 
-async fn segments(
-    disk: &OfflineDisk,
-    dir: &Path,
-    tp: TopicPartition,
-    entry: Option<&CheckpointEntry>,
-    held: Option<&Held>,
-    visitor: &mut dyn Visitor,
-) {
-    let files = match disk.list_dir(dir).await {
+async fn segments(dir: &Path, tp: TopicPartition, entry: Option<&CheckpointEntry>, held: Option<&Held>, visitor: &mut dyn Visitor) {
+    let files = match OfflineDisk.list_dir(dir).await {
         Ok(files) => files,
         Err(error) if error.is_not_found() && entry.is_none_or(|e| e.point.position == 0 && e.log_start >= e.point.segment_base) => return,
-        Err(error) => return visitor.item(Item::Finding(of_error(dir, Severity::Damage, &error.into()))),
+        Err(error) => return visitor.report_error(dir, Severity::Damage, &error.into()),
     };
     let mut logs: Vec<LogFile> = Vec::new();
     for file in &files {
@@ -383,34 +377,33 @@ async fn segments(
             FileKind::Log(base) => logs.push(LogFile { base, size: file.size_bytes, waits: None }),
             FileKind::Other if ["compaction.a", "compaction.b", crate::cleaner::scrub_mark::NAME].contains(&file.name.as_str()) => {}
             FileKind::Other if !file.is_dir => {
-                let why = "unknown file, or one that recovery has set aside".to_string();
-                visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.join(&file.name), position: None, why }));
+                visitor.report(Severity::Note, dir.join(&file.name), "unknown file, or one that recovery has set aside");
             }
             _ => {}
         }
     }
-    exchange(disk, dir, tp, &files, &mut logs, visitor).await;
+    exchange(dir, tp, &files, &mut logs, visitor).await;
     logs.sort_unstable_by_key(|log| log.base);
-    producers(disk, dir, tp, entry, visitor).await;
+    producers(dir, tp, entry, visitor).await;
     let cut = entry.filter(|entry| entry.has_unfinished_cut());
     if let Some(entry) = cut {
         let why = format!("the log was truncated to offset {}; the next start removes what is left of the old records", entry.point.offset);
-        visitor.item(Item::Finding(Finding { severity: Severity::Note, path: dir.to_path_buf(), position: None, why }));
+        visitor.report(Severity::Note, dir, why);
         logs.retain(|log| entry.keeps_segment(log.base));
     }
     let none = Held::default();
     let (held_or_none, point) = (held.unwrap_or(&none), entry.map(|entry| entry.point));
     for log in logs.iter().filter(|log| log.waits.is_none() && cut.is_none()) {
         let path = dir.join(name::log_file(log.base));
-        if held_or_none.lacks(disk, point, (&path, log.base, log.size)).await || held_or_none.lacks_summed(disk, dir, tp, log.base).await {
+        if held_or_none.lacks(point, (&path, log.base, log.size)).await || held_or_none.lacks_summed(dir, tp, log.base).await {
             let why = "the segment has records that neither the checkpoint nor the journal contains: the end of the journal is lost, with acknowledged records";
-            visitor.item(Item::Finding(Finding { severity: Severity::Damage, path, position: None, why: why.to_string() }));
+            visitor.report(Severity::Damage, path, why);
         }
     }
     let Some(entry) = entry else {
         if held.is_none() && logs.iter().any(|log| log.size > 0) {
-            let why = "the directory has records, but neither a checkpoint nor a journal contains this partition".to_string();
-            visitor.item(Item::Finding(Finding { severity: Severity::Damage, path: dir.to_path_buf(), position: None, why }));
+            let why = "the directory has records, but neither a checkpoint nor a journal contains this partition";
+            visitor.report(Severity::Damage, dir, why);
         }
         return;
     };
@@ -418,46 +411,36 @@ async fn segments(
     while let [old, next, ..] = logs[..]
         && next.base <= entry.log_start.min(entry.point.segment_base)
     {
-        let (path, why) =
-            (dir.join(name::log_file(old.base)), "the segment is below the log start offset: the next start removes it".to_string());
-        visitor.item(Item::Finding(Finding { severity: Severity::Note, path, position: None, why }));
+        let why = "the segment is below the log start offset: the next start removes it";
+        visitor.report(Severity::Note, dir.join(name::log_file(old.base)), why);
         logs.remove(0);
     }
     let empty = logs.iter().filter(|log| log.size == 0 && log.waits.is_none() && log.base < entry.point.segment_base);
     let empty: Vec<Offset> = empty.map(|log| log.base).collect();
-    let emptied = swap::emptied(disk, dir, tp, empty.clone()).await.unwrap_or_default();
+    let emptied = swap::emptied(&OfflineDisk, dir, tp, empty.clone()).await.unwrap_or_default();
     for base in empty.into_iter().filter(|base| !emptied.contains(base)) {
-        let (path, why) = (dir.join(name::log_file(base)), "the segment is empty, but the log continues after it".to_string());
-        visitor.item(Item::Finding(Finding { severity: Severity::Damage, path, position: None, why }));
+        visitor.report(Severity::Damage, dir.join(name::log_file(base)), "the segment is empty, but the log continues after it");
     }
-    segment::walk(disk, dir, tp, entry, held.and_then(|held| held.head.as_ref()), &logs, visitor).await;
+    segment::walk(dir, tp, entry, held.and_then(|held| held.head.as_ref()), &logs, visitor).await;
 }
 
 /// Reports the state of compaction. If a replacement of segments was interrupted, `logs` gets the new segments, as after the next start.
-async fn exchange(
-    disk: &OfflineDisk,
-    dir: &Path,
-    tp: TopicPartition,
-    files: &[DirEntry],
-    logs: &mut Vec<LogFile>,
-    visitor: &mut dyn Visitor,
-) {
-    let found = match swap::read_exchange(disk, dir, files).await {
+async fn exchange(dir: &Path, tp: TopicPartition, files: &[DirEntry], logs: &mut Vec<LogFile>, visitor: &mut dyn Visitor) {
+    let found = match swap::read_exchange(&OfflineDisk, dir, files).await {
         Ok(Some(found)) => found,
         Ok(None) => return,
-        Err(error) => return visitor.item(Item::Finding(of_error(dir, Severity::Damage, &error))),
+        Err(error) => return visitor.report_error(dir, Severity::Damage, &error),
     };
     let Exchange { generation, content, damaged, staged, unfinished } = found;
-    let mut tell = |severity, path: PathBuf, why: String| visitor.item(Item::Finding(Finding { severity, path, position: None, why }));
     if let Some(why) = damaged {
-        tell(Severity::Repairable, dir.to_path_buf(), format!("one copy of the file compaction is unusable: {why}"));
+        visitor.report(Severity::Repairable, dir, format!("one copy of the file compaction is unusable: {why}"));
     }
     if unfinished {
-        let why = format!("compaction {generation} was interrupted; the next start completes it");
-        tell(Severity::Note, dir.to_path_buf(), why);
+        visitor.report(Severity::Note, dir, format!("compaction {generation} was interrupted; the next start completes it"));
     }
     for (name, of) in staged.iter().filter(|(_, of)| *of != generation) {
-        tell(Severity::Note, dir.join(name), format!("left over from compaction {of}, which was cancelled; the next start removes it"));
+        let why = format!("left over from compaction {of}, which was cancelled; the next start removes it");
+        visitor.report(Severity::Note, dir.join(name), why);
     }
     let SwapContent { cleaned_to, new, old } = content;
     visitor.item(Item::Exchange { tp, sequence: generation, cleaned_to, new: &new, old: &old, unfinished });
@@ -475,20 +458,19 @@ async fn exchange(
     }
 }
 
-async fn producers(disk: &OfflineDisk, dir: &Path, tp: TopicPartition, entry: Option<&CheckpointEntry>, visitor: &mut dyn Visitor) {
+async fn producers(dir: &Path, tp: TopicPartition, entry: Option<&CheckpointEntry>, visitor: &mut dyn Visitor) {
     let Some(saved) = entry.map(|entry| &entry.producers).filter(|saved| **saved != SavedProducers::lost()) else { return };
-    match crate::log::producers_file::load_producers(disk, dir, saved).await {
+    match crate::log::producers_file::load_producers(&OfflineDisk, dir, saved).await {
         Ok(Some((table, offset))) if *saved != SavedProducers::None => {
-            let table: ProducerTable = table;
             visitor.item(Item::Producers { tp, producers: table.len(), offset });
             for file in table.transactions().map_or(&[][..], |all| all.aborted.files()) {
-                if let Err(error) = crate::log::aborted_file::read(disk, dir, *file).await {
-                    visitor.item(Item::Finding(of_error(dir, Severity::Repairable, &error)));
+                if let Err(error) = crate::log::aborted_file::read(&OfflineDisk, dir, *file).await {
+                    visitor.report_error(dir, Severity::Repairable, &error);
                 }
             }
         }
         Ok(_) => {}
-        Err(error) => visitor.item(Item::Finding(of_error(dir, Severity::Repairable, &error))),
+        Err(error) => visitor.report_error(dir, Severity::Repairable, &error),
     }
 }
 

@@ -9,10 +9,11 @@ use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch};
 
 use super::held::Head;
-use super::{Finding, Item, SegmentSummary, Severity, Visitor, of_error};
+use super::{Finding, Item, SegmentSummary, Severity, Visitor};
 use crate::checkpoint::table::CheckpointEntry;
 use crate::error::StorageResult;
-use crate::io::{Disk, DiskFile, OfflineDisk, OpenMode};
+use crate::io::offline::OfflineFile;
+use crate::io::{DiskFile, OfflineDisk, OpenMode};
 use crate::log::sums::UNKNOWN_OFFSET;
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SegmentSums, decode_signed, extend_sum};
@@ -21,7 +22,6 @@ use crate::segment::{OFFSET_INDEX_MAGIC, TIME_INDEX_MAGIC, decode_index_file, na
 
 /// Verifies the segments, oldest first.
 pub(super) async fn walk(
-    disk: &OfflineDisk,
     dir: &Path,
     tp: TopicPartition,
     entry: &CheckpointEntry,
@@ -30,9 +30,7 @@ pub(super) async fn walk(
     visitor: &mut dyn Visitor,
 ) {
     let point = entry.point;
-    let mut wrong = |base: Offset, why: String| {
-        visitor.item(Item::Finding(Finding { severity: Severity::Damage, path: dir.join(name::log_file(base)), position: None, why }));
-    };
+    let mut wrong = |base: Offset, why: String| visitor.report(Severity::Damage, dir.join(name::log_file(base)), why);
     if point.position > 0 && !logs.iter().any(|log| log.base == point.segment_base) {
         wrong(point.segment_base, format!("the file is missing, but the checkpoint expects {} bytes", point.position));
     }
@@ -53,7 +51,7 @@ pub(super) async fn walk(
         }
         if let Some(expected) = next_offset.filter(|expected| *expected > base) {
             let why = format!("the segment starts at offset {base}, but the previous one ends at {expected}");
-            visitor.item(Item::Finding(Finding { severity: Severity::Damage, path: dir.join(name::log_file(base)), position: None, why }));
+            visitor.report(Severity::Damage, dir.join(name::log_file(base)), why);
         }
         let following = (base != point.segment_base).then(|| logs.get(index + 1).map_or(point.segment_base, |next| next.base));
         let (log, sums) = match waits {
@@ -63,8 +61,7 @@ pub(super) async fn walk(
         // An index beside a new segment that is not renamed yet belongs to the old segment.
         let indexed = waits.is_none();
         let head = head.filter(|_| base == point.segment_base);
-        let starts = BTreeMap::new();
-        let mut check = SegmentCheck { disk, dir, tp, base, size, limit, entry, head, log, sums, indexed, starts, following, alone: false };
+        let mut check = SegmentCheck { dir, tp, base, size, limit, entry, head, log, sums, indexed, following, alone: false };
         next_offset = check.walk(visitor).await;
     }
 }
@@ -72,15 +69,13 @@ pub(super) async fn walk(
 /// Reads the batches of a single segment file in any directory, up to the last complete one; zeros may follow it. Ignores the checkpoint,
 /// the journal and the checksums.
 pub async fn walk_file(path: &Path, tp: TopicPartition, visitor: &mut dyn Visitor) -> StorageResult<()> {
-    let disk = OfflineDisk;
-    let file = disk.open(path, OpenMode::Read).await?;
+    let file = OfflineDisk.open(path, OpenMode::Read).await?;
     let size = file.size().await?;
     let dir = path.parent().unwrap_or(Path::new(""));
     let log = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let base = name::base_of(&log).unwrap_or(Offset::ZERO);
     let entry = CheckpointEntry::empty(base);
-    let mut check = SegmentCheck {
-        disk: &disk,
+    let check = SegmentCheck {
         dir,
         tp,
         base,
@@ -91,11 +86,10 @@ pub async fn walk_file(path: &Path, tp: TopicPartition, visitor: &mut dyn Visito
         log,
         sums: String::new(),
         indexed: false,
-        starts: BTreeMap::new(),
         following: None,
         alone: true,
     };
-    let summary = check.batches(&file, &BTreeMap::new(), 0, visitor).await;
+    let summary = check.batches(&file, &mut BTreeMap::new(), 0, visitor).await;
     visitor.item(Item::Segment(summary));
     Ok(())
 }
@@ -109,9 +103,11 @@ pub(super) struct LogFile {
     pub(super) waits: Option<u64>,
 }
 
+/// For each position that an index refers to: the base offset of the batch that was found there.
+type Starts = BTreeMap<u32, Option<Offset>>;
+
 /// One segment to verify.
 struct SegmentCheck<'a> {
-    disk: &'a OfflineDisk,
     dir: &'a Path,
     tp: TopicPartition,
     base: Offset,
@@ -127,8 +123,6 @@ struct SegmentCheck<'a> {
     sums: String,
     /// The segment may have indexes.
     indexed: bool,
-    /// Position and base offset of each batch that an index entry refers to.
-    starts: BTreeMap<u32, Offset>,
     /// Base offset of the next segment.
     following: Option<Offset>,
     /// Only this file is verified, without a checkpoint. It may end with reserved space.
@@ -140,47 +134,43 @@ impl SegmentCheck<'_> {
         Item::Finding(Finding { severity, path: self.dir.join(file), position, why: why.into() })
     }
 
+    fn damage(&self, position: Option<u64>, why: String) -> Item<'static> {
+        self.finding(Severity::Damage, &self.log, position, why)
+    }
+
     /// Verifies the segment. Returns the offset after the last readable batch.
     async fn walk(&mut self, visitor: &mut dyn Visitor) -> Option<Offset> {
-        let log = self.log.clone();
         // The next start restores the missing end of the last block.
         if let Some(head) = self.head.filter(|head| self.size >= head.start) {
             self.size = self.size.max(head.end());
         }
         if self.size < self.limit {
-            visitor.item(self.finding(
-                Severity::Damage,
-                &log,
-                Some(self.size),
-                format!("the file ends here, but the checkpoint expects {} bytes", self.limit),
-            ));
+            visitor.item(self.damage(Some(self.size), format!("the file ends here, but the checkpoint expects {} bytes", self.limit)));
         }
         self.limit = self.limit.min(self.size);
-        let file = match self.disk.open(&self.dir.join(&log), OpenMode::Read).await {
+        let file = match OfflineDisk.open(&self.dir.join(&self.log), OpenMode::Read).await {
             Ok(file) => file,
             Err(error) => {
-                visitor.item(Item::Finding(of_error(self.dir, Severity::Damage, &error.into())));
+                visitor.report_error(self.dir, Severity::Damage, &error.into());
                 return None;
             }
         };
         if let Err(error) = self.last_block(&file, visitor).await {
-            visitor.item(Item::Finding(of_error(self.dir, Severity::Damage, &error)));
+            visitor.report_error(self.dir, Severity::Damage, &error);
         }
         let offsets = self.index(&name::offset_index_file(self.base), OFFSET_INDEX_MAGIC, OffsetIndex::ENTRY_BYTES, visitor).await;
         let times = self.index(&name::time_index_file(self.base), TIME_INDEX_MAGIC, TimeIndex::ENTRY_BYTES, visitor).await;
-        let checked = match self.blocks(&file, visitor).await {
-            Ok(checked) => checked,
-            Err(error) => {
-                visitor.item(Item::Finding(of_error(self.dir, Severity::Damage, &error)));
-                0
-            }
-        };
+        let checked = self.blocks(&file, visitor).await.unwrap_or_else(|error| {
+            visitor.report_error(self.dir, Severity::Damage, &error);
+            0
+        });
         let named = self.named_positions(offsets.as_deref(), times.as_deref());
-        let summary = self.batches(&file, &named, checked, visitor).await;
+        let mut starts = named.keys().map(|position| (*position, None)).collect();
+        let summary = self.batches(&file, &mut starts, checked, visitor).await;
         for (position, relative) in named {
-            if self.starts.get(&position) != Some(&(self.base + i64::from(relative))) && u64::from(position) < summary.bytes {
-                let why =
-                    format!("the index has offset {} at position {position}, where no such batch starts", self.base + i64::from(relative));
+            let offset = self.base + i64::from(relative);
+            if starts[&position] != Some(offset) && u64::from(position) < summary.bytes {
+                let why = format!("the index has offset {offset} at position {position}, where no such batch starts");
                 visitor.item(self.finding(Severity::Repairable, &name::offset_index_file(self.base), None, why));
                 break;
             }
@@ -191,7 +181,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Reports a last block that differs from the journal's copy.
-    async fn last_block(&self, file: &<OfflineDisk as Disk>::File, visitor: &mut dyn Visitor) -> StorageResult<()> {
+    async fn last_block(&self, file: &OfflineFile, visitor: &mut dyn Visitor) -> StorageResult<()> {
         let Some(head) = self.head else { return Ok(()) };
         if file.read_at(head.start, head.bytes.len()).await? != head.bytes {
             let why = "checksum mismatch in the last block; the next start restores it from the journal";
@@ -201,7 +191,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Bytes of the segment as they will be after the next start.
-    async fn bytes(&self, file: &<OfflineDisk as Disk>::File, position: u64, len: usize) -> StorageResult<Vec<u8>> {
+    async fn bytes(&self, file: &OfflineFile, position: u64, len: usize) -> StorageResult<Vec<u8>> {
         let mut bytes = file.read_at(position, len).await?;
         if let Some(head) = self.head {
             head.lay_over(&mut bytes, position, len);
@@ -214,21 +204,17 @@ impl SegmentCheck<'_> {
         if !self.indexed {
             return None;
         }
-        let bytes = match self.disk.read_file(&self.dir.join(file), INDEX_BYTES_MAX).await {
+        let bytes = match OfflineDisk.read_file(&self.dir.join(file), INDEX_BYTES_MAX).await {
             Ok(bytes) => bytes?,
             Err(error) => {
-                visitor.item(Item::Finding(of_error(self.dir, Severity::Repairable, &error.into())));
+                visitor.report_error(self.dir, Severity::Repairable, &error.into());
                 return None;
             }
         };
         match decode_index_file(magic, self.base, entry_bytes, &bytes) {
             Ok((header, entries)) => {
-                visitor.item(Item::Index {
-                    tp: self.tp,
-                    file: file.to_string(),
-                    entries: entries.len() / entry_bytes,
-                    covered: header.covered,
-                });
+                let (tp, file) = (self.tp, file.to_string());
+                visitor.item(Item::Index { tp, file, entries: entries.len() / entry_bytes, covered: header.covered });
                 Some(entries.to_vec())
             }
             Err(why) => {
@@ -248,14 +234,13 @@ impl SegmentCheck<'_> {
     }
 
     /// Compares the blocks with the checksum file and with the checksums in the checkpoint. Returns the number of compared blocks.
-    async fn blocks(&self, file: &<OfflineDisk as Disk>::File, visitor: &mut dyn Visitor) -> StorageResult<u64> {
-        let sums_file = self.sums.clone();
-        let sidecar = match self.disk.read_file(&self.dir.join(&sums_file), SUMS_FILE_BYTES_MAX).await? {
+    async fn blocks(&self, file: &OfflineFile, visitor: &mut dyn Visitor) -> StorageResult<u64> {
+        let sidecar = match OfflineDisk.read_file(&self.dir.join(&self.sums), SUMS_FILE_BYTES_MAX).await? {
             None => None,
             Some(bytes) => match decode_signed(self.base, self.tp, &bytes) {
                 Ok(sidecar) => Some(sidecar),
                 Err(why) => {
-                    visitor.item(self.finding(Severity::Repairable, &sums_file, None, why));
+                    visitor.item(self.finding(Severity::Repairable, &self.sums, None, why));
                     None
                 }
             },
@@ -266,13 +251,11 @@ impl SegmentCheck<'_> {
         if let (Some(sidecar), Some(following)) = (&sidecar, self.following) {
             if u64::from(sidecar.sums.end()) > self.size {
                 let why = format!("the file ends here, but {} bytes were written", sidecar.sums.end());
-                visitor.item(self.finding(Severity::Damage, &self.log, Some(self.size), why));
+                visitor.item(self.damage(Some(self.size), why));
             } else if u64::from(sidecar.sums.end()) == self.size && ![following, UNKNOWN_OFFSET].contains(&sidecar.next_offset) {
-                let why = format!(
-                    "the segment ends at offset {}, but the next one starts at {following}: segments are missing",
-                    sidecar.next_offset
-                );
-                visitor.item(self.finding(Severity::Damage, &self.log, None, why));
+                let end = sidecar.next_offset;
+                let why = format!("the segment ends at offset {end}, but the next one starts at {following}: segments are missing");
+                visitor.item(self.damage(None, why));
             }
         }
         let mut checked = 0;
@@ -295,20 +278,14 @@ impl SegmentCheck<'_> {
             checked += 1;
             if extend_sum(0, &bytes) != expected {
                 let why = format!("checksum mismatch in bytes {start}..{end}");
-                visitor.item(self.finding(Severity::Damage, &self.log, Some(start), why));
+                visitor.item(self.damage(Some(start), why));
             }
         }
         Ok(checked)
     }
 
     /// Reads the batches until the first unreadable one.
-    async fn batches(
-        &mut self,
-        file: &<OfflineDisk as Disk>::File,
-        named: &BTreeMap<u32, u32>,
-        blocks_checked: u64,
-        visitor: &mut dyn Visitor,
-    ) -> SegmentSummary {
+    async fn batches(&self, file: &OfflineFile, starts: &mut Starts, blocks_checked: u64, visitor: &mut dyn Visitor) -> SegmentSummary {
         let mut summary = SegmentSummary {
             tp: self.tp,
             base_offset: self.base,
@@ -319,28 +296,21 @@ impl SegmentCheck<'_> {
             max_timestamp: -1,
             blocks_checked,
         };
-        let log = self.log.clone();
         let mut epoch = LeaderEpoch::NONE;
         let mut window = Bytes::new();
         while summary.bytes < self.limit && visitor.continues() {
             let position = summary.bytes;
             let left = self.limit - position;
             let header = loop {
-                match BatchHeader::parse(&window) {
+                let wanted = match BatchHeader::parse(&window) {
                     Ok(header) if window.len() >= header.size_bytes() => break Ok(header),
-                    Ok(header) if header.size_bytes() as u64 <= left => {
-                        window = match self.read(file, position, header.size_bytes()).await {
-                            Ok(bytes) => bytes,
-                            Err(error) => break Err(error.to_string()),
-                        }
-                    }
+                    Ok(header) if header.size_bytes() as u64 <= left => header.size_bytes(),
                     Ok(header) => break Err(format!("a batch of {} bytes, but only {left} bytes are left", header.size_bytes())),
-                    Err(_) if window.len() < HEADER_BYTES && left >= HEADER_BYTES as u64 => {
-                        window = match self.read(file, position, HEADER_BYTES).await {
-                            Ok(bytes) => bytes,
-                            Err(error) => break Err(error.to_string()),
-                        }
-                    }
+                    Err(_) if window.len() < HEADER_BYTES && left >= HEADER_BYTES as u64 => HEADER_BYTES,
+                    Err(error) => break Err(error.to_string()),
+                };
+                match self.read(file, position, wanted).await {
+                    Ok(bytes) => window = bytes,
                     Err(error) => break Err(error.to_string()),
                 }
             };
@@ -348,37 +318,24 @@ impl SegmentCheck<'_> {
                 Ok(header) => header,
                 Err(_) if self.alone && self.is_zero_from(file, position).await => break,
                 Err(why) => {
-                    visitor.item(self.finding(
-                        Severity::Damage,
-                        &log,
-                        Some(position),
-                        format!("{why}; the rest of the segment was not read"),
-                    ));
+                    visitor.item(self.damage(Some(position), format!("{why}; the rest of the segment was not read")));
                     break;
                 }
             };
             let bytes = window.split_to(header.size_bytes());
             if let Err(error) = RawBatch::new(bytes.clone()).validate(Origin::Log) {
-                visitor.item(self.finding(
-                    Severity::Damage,
-                    &log,
-                    Some(position),
-                    format!("the batch at offset {}: {error}", header.base_offset),
-                ));
+                visitor.item(self.damage(Some(position), format!("the batch at offset {}: {error}", header.base_offset)));
             }
             if Offset::new(header.base_offset) < summary.next_offset {
                 let why = format!("batch has base offset {}, expected {} or later", header.base_offset, summary.next_offset);
-                visitor.item(self.finding(Severity::Damage, &log, Some(position), why));
+                visitor.item(self.damage(Some(position), why));
             }
             if LeaderEpoch::new(header.partition_leader_epoch) < epoch {
                 let why = format!("leader epoch {} after {epoch}", header.partition_leader_epoch);
-                visitor.item(self.finding(Severity::Damage, &log, Some(position), why));
+                visitor.item(self.damage(Some(position), why));
             }
             epoch = LeaderEpoch::new(header.partition_leader_epoch);
-            let at = u32::try_from(position).unwrap_or(u32::MAX);
-            if named.contains_key(&at) {
-                self.starts.insert(at, Offset::new(header.base_offset));
-            }
+            starts.entry(u32::try_from(position).unwrap_or(u32::MAX)).and_modify(|start| *start = Some(Offset::new(header.base_offset)));
             visitor.item(Item::Batch { tp: self.tp, segment: self.base, position, header: &header, bytes: &bytes, in_journal: false });
             summary.batches += 1;
             summary.records += u64::try_from(header.record_count).unwrap_or(0);
@@ -390,7 +347,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Whether there are only zeros from a position on.
-    async fn is_zero_from(&self, file: &<OfflineDisk as Disk>::File, mut position: u64) -> bool {
+    async fn is_zero_from(&self, file: &OfflineFile, mut position: u64) -> bool {
         while position < self.limit {
             match self.read(file, position, 0).await {
                 Ok(bytes) if !bytes.is_empty() && bytes.iter().all(|byte| *byte == 0) => position += bytes.len() as u64,
@@ -401,7 +358,7 @@ impl SegmentCheck<'_> {
     }
 
     /// Reads at least `len` bytes at a position, or more to fill the window; fewer at the end.
-    async fn read(&self, file: &<OfflineDisk as Disk>::File, position: u64, len: usize) -> StorageResult<Bytes> {
+    async fn read(&self, file: &OfflineFile, position: u64, len: usize) -> StorageResult<Bytes> {
         let want = (len.max(WINDOW_BYTES) as u64).min(self.limit - position) as usize;
         Ok(self.bytes(file, position, want).await?.into())
     }
