@@ -14,13 +14,11 @@ pub(crate) fn read_metadata(files: &dyn NodeFiles, dirs: &mut [DataDir], needs_n
         // If some of them are lost, the others are still checked.
         let parts = [dir.root().join("meta.a"), dir.root().join("meta.b"), dir.quorum(), dir.checkpoints(), dir.journals(), dir.topics()];
         if !parts.iter().any(|part| part.exists()) {
-            return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display())));
+            return Err(crate::no_data_directory(dir));
         }
         match files.survey(dir.root()) {
             Ok(survey::Found::Formatted { roster, .. }) => rosters.push((at, roster)),
-            Ok(survey::Found::Unusable(why)) => {
-                found.findings.push(Finding { severity: Severity::Damage, path: dir.root().into(), position: None, why })
-            }
+            Ok(survey::Found::Unusable(why)) => found.damage(dir.root(), None, why),
             // The walk reports a damaged identity.
             Ok(survey::Found::Empty) | Err(_) => {}
         }

@@ -36,8 +36,7 @@ pub struct Found {
 impl Found {
     /// How the next start treats a partition. If the metadata are damaged, an unknown partition may exist.
     pub fn fate(&self, tp: TopicPartition) -> Fate {
-        match self.image.contains(tp) {
-            false if !self.believed => Fate::Exists,
+        match self.image.contains(tp) || !self.believed {
             true => Fate::Exists,
             false if self.image.was_removed(tp.topic) => Fate::Removed,
             false => Fate::Unknown,

@@ -31,7 +31,7 @@ pub(crate) fn run(command: &GiveUp, files: &dyn NodeFiles) -> Result<String, Fai
     let (mut roster, is_of_cluster) = match files.survey(dir.root()).map_err(|error| usage(&error))? {
         Found::Formatted { roster, is_of_cluster } => (roster, is_of_cluster),
         Found::Unusable(why) => return Err(Failure::Failed(why)),
-        Found::Empty => return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display()))),
+        Found::Empty => return Err(crate::no_data_directory(&dir)),
     };
     let others = || roster.members.iter().filter(|member| member.id != roster.own);
     // Another disk may have been mounted in its place since.

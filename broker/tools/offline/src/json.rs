@@ -2,118 +2,87 @@
 
 use coreline_reports::coding::base64;
 use coreline_storage::verify::{Item, Severity};
-use coreline_text::visible::harmless_json;
 use coreline_wire::ids::Offset;
 use coreline_wire::record::{BatchHeader, Record, retain, validate};
 use serde_json::{Value, json};
 
-use crate::{BATCH_BYTES_MAX, Lines, Names, Sink, Totals, partition_name, timestamp_type};
+use crate::{BATCH_BYTES_MAX, Lines, Names, Totals, partition_name, timestamp_type};
 
-/// Prints JSON.
-pub(crate) struct Json {
-    lines: Lines,
-    names: Names,
-    records: bool,
-}
-
-impl Json {
-    pub(crate) fn new(lines: Lines, names: Names, records: bool) -> Json {
-        Json { lines, names, records }
-    }
-
-    fn line(&mut self, value: &Value) {
-        self.lines.line(&harmless_json(&value.to_string()));
-    }
-}
-
-impl Sink for Json {
-    fn item(&mut self, item: &Item<'_>) {
-        let name = |tp| partition_name(&self.names, tp);
-        let value = match item {
-            Item::Finding(f) => {
-                let severity = match f.severity {
-                    Severity::Note => "note",
-                    Severity::Repairable => "repairable",
-                    Severity::Damage => "damage",
+/// Prints an item of the store; with `records` also those of a batch.
+pub(crate) fn item(out: &mut Lines, names: &Names, records: bool, item: &Item<'_>) {
+    let name = |tp| partition_name(names, tp);
+    let value = match item {
+        Item::Finding(f) => {
+            let severity = match f.severity {
+                Severity::Note => "note",
+                Severity::Repairable => "repairable",
+                Severity::Damage => "damage",
+            };
+            json!({"type": "finding", "severity": severity, "file": f.path.display().to_string(), "position": f.position, "why": f.why})
+        }
+        Item::Checkpoint { table, sequence, tp, entry } => json!({
+            "type": "checkpoint", "table": table, "sequence": sequence, "partition": name(*tp), "logStart": entry.log_start.get(),
+            "highWatermark": entry.high_watermark.get(), "segment": entry.point.segment_base.get(), "position": entry.point.position,
+            "offset": entry.point.offset.get(),
+            "epochs": entry.epochs.entries().iter().map(|e| [i64::from(e.epoch.get()), e.start_offset.get()]).collect::<Vec<_>>(),
+        }),
+        Item::JournalEntry { journal, header, bytes } => json!({
+            "type": "journalEntry", "journal": journal, "partition": name(header.partition), "kind": format!("{:?}", header.kind),
+            "baseOffset": header.base_offset.get(), "lastOffset": header.last_offset.get(), "segment": header.segment_base.get(),
+            "position": header.position.get(), "bytes": bytes,
+        }),
+        Item::Journal { journal, generation, frames, entries } => {
+            json!({"type": "journal", "journal": journal, "generation": generation, "frames": frames, "entries": entries})
+        }
+        Item::Batch { tp, segment, position, header, bytes, in_journal } => {
+            let mut batch = json!({
+                "type": "batch", "partition": name(*tp), "segment": segment.get(), "position": position, "baseOffset": header.base_offset,
+                "lastOffset": header.last_offset(), "records": header.record_count, "bytes": bytes.len(),
+                "leaderEpoch": header.partition_leader_epoch, "producerId": header.producer_id, "producerEpoch": header.producer_epoch,
+                "baseSequence": header.base_sequence, "maxTimestamp": header.max_timestamp,
+                "compression": header.compression().map(|codec| format!("{codec:?}").to_lowercase()), "crc": header.crc,
+                "timestampType": timestamp_type(header), "deleteHorizon": retain::delete_horizon_ms(header),
+                "transactional": header.attributes.is_transactional(), "control": header.attributes.is_control(), "inJournal": in_journal,
+            });
+            if records {
+                let mut scratch = Vec::new();
+                let records = validate::records(header, bytes, BATCH_BYTES_MAX, &mut scratch);
+                let (payload, error) = match records {
+                    Ok(records) => readable(records.map(|read| read.map(|read| record(header, &read)))),
+                    Err(error) => (Vec::new(), Some(error.to_string())),
                 };
-                json!({"type": "finding", "severity": severity, "file": f.path.display().to_string(), "position": f.position, "why": f.why})
-            }
-            Item::Checkpoint { table, sequence, tp, entry } => json!({
-                "type": "checkpoint", "table": table, "sequence": sequence, "partition": name(*tp), "logStart": entry.log_start.get(),
-                "highWatermark": entry.high_watermark.get(), "segment": entry.point.segment_base.get(), "position": entry.point.position,
-                "offset": entry.point.offset.get(),
-                "epochs": entry.epochs.entries().iter().map(|e| [i64::from(e.epoch.get()), e.start_offset.get()]).collect::<Vec<_>>(),
-            }),
-            Item::JournalEntry { journal, header, bytes } => json!({
-                "type": "journalEntry", "journal": journal, "partition": name(header.partition), "kind": format!("{:?}", header.kind),
-                "baseOffset": header.base_offset.get(), "lastOffset": header.last_offset.get(), "segment": header.segment_base.get(),
-                "position": header.position.get(), "bytes": bytes,
-            }),
-            Item::Journal { journal, generation, frames, entries } => {
-                json!({"type": "journal", "journal": journal, "generation": generation, "frames": frames, "entries": entries})
-            }
-            Item::Batch { tp, segment, position, header, bytes, in_journal } => {
-                let mut batch = json!({
-                    "type": "batch", "partition": name(*tp), "segment": segment.get(), "position": position, "baseOffset": header.base_offset,
-                    "lastOffset": header.last_offset(), "records": header.record_count, "bytes": bytes.len(),
-                    "leaderEpoch": header.partition_leader_epoch, "producerId": header.producer_id, "producerEpoch": header.producer_epoch,
-                    "baseSequence": header.base_sequence, "maxTimestamp": header.max_timestamp,
-                    "compression": header.compression().map(|codec| format!("{codec:?}").to_lowercase()), "crc": header.crc,
-                    "timestampType": timestamp_type(header), "deleteHorizon": retain::delete_horizon_ms(header),
-                    "transactional": header.attributes.is_transactional(), "control": header.attributes.is_control(), "inJournal": in_journal,
-                });
-                if self.records {
-                    let mut scratch = Vec::new();
-                    let records = validate::records(header, bytes, BATCH_BYTES_MAX, &mut scratch);
-                    let (payload, error) = match records {
-                        Ok(records) => readable(records.map(|read| read.map(|read| record(header, &read)))),
-                        Err(error) => (Vec::new(), Some(error.to_string())),
-                    };
-                    batch["payload"] = payload.into();
-                    if let Some(error) = error {
-                        batch["payloadError"] = error.into();
-                    }
+                batch["payload"] = payload.into();
+                if let Some(error) = error {
+                    batch["payloadError"] = error.into();
                 }
-                batch
             }
-            Item::Index { tp, file, entries, covered } => {
-                json!({"type": "index", "partition": name(*tp), "file": file, "entries": entries, "covered": covered})
-            }
-            Item::Exchange { tp, sequence, cleaned_to, new, old, unfinished } => json!({
-                "type": "exchange", "partition": name(*tp), "sequence": sequence, "cleanedTo": cleaned_to.get(), "newSegments": numbers(new),
-                "oldSegments": numbers(old), "unfinished": unfinished,
-            }),
-            Item::Producers { tp, producers, offset } => {
-                json!({"type": "producers", "partition": name(*tp), "producers": producers, "offset": offset.get()})
-            }
-            Item::Held { .. } => return,
-            Item::Segment(s) => json!({
-                "type": "segment", "partition": name(s.tp), "baseOffset": s.base_offset.get(), "bytes": s.bytes, "batches": s.batches,
-                "records": s.records, "nextOffset": s.next_offset.get(), "maxTimestamp": s.max_timestamp, "blocksChecked": s.blocks_checked,
-            }),
-        };
-        self.line(&value);
-    }
+            batch
+        }
+        Item::Index { tp, file, entries, covered } => {
+            json!({"type": "index", "partition": name(*tp), "file": file, "entries": entries, "covered": covered})
+        }
+        Item::Exchange { tp, sequence, cleaned_to, new, old, unfinished } => json!({
+            "type": "exchange", "partition": name(*tp), "sequence": sequence, "cleanedTo": cleaned_to.get(), "newSegments": numbers(new),
+            "oldSegments": numbers(old), "unfinished": unfinished,
+        }),
+        Item::Producers { tp, producers, offset } => {
+            json!({"type": "producers", "partition": name(*tp), "producers": producers, "offset": offset.get()})
+        }
+        Item::Held { .. } => return,
+        Item::Segment(s) => json!({
+            "type": "segment", "partition": name(s.tp), "baseOffset": s.base_offset.get(), "bytes": s.bytes, "batches": s.batches,
+            "records": s.records, "nextOffset": s.next_offset.get(), "maxTimestamp": s.max_timestamp, "blocksChecked": s.blocks_checked,
+        }),
+    };
+    out.json(value);
+}
 
-    fn metadata(&mut self, kind: &str, at: &str, text: &str) {
-        self.line(&json!({"type": "metadata", "kind": kind, "at": at, "text": text}));
-    }
-
-    fn totals(&mut self, t: &Totals) {
-        self.line(&json!({
-            "type": "totals", "partitions": t.partitions, "segments": t.segments, "batches": t.batches, "records": t.records, "bytes": t.bytes,
-            "blocksChecked": t.blocks_checked, "journalEntries": t.journal_entries, "metadataEntries": t.metadata_entries, "notes": t.notes,
-            "repairable": t.repairable, "damage": t.damage,
-        }));
-    }
-
-    fn lines(&mut self) -> &mut Lines {
-        &mut self.lines
-    }
-
-    fn is_open(&self) -> bool {
-        self.lines.is_open()
-    }
+pub(crate) fn totals(out: &mut Lines, t: &Totals) {
+    out.json(json!({
+        "type": "totals", "partitions": t.partitions, "segments": t.segments, "batches": t.batches, "records": t.records, "bytes": t.bytes,
+        "blocksChecked": t.blocks_checked, "journalEntries": t.journal_entries, "metadataEntries": t.metadata_entries, "notes": t.notes,
+        "repairable": t.repairable, "damage": t.damage,
+    }));
 }
 
 fn numbers(offsets: &[Offset]) -> Vec<i64> {

@@ -25,7 +25,7 @@ mod salvage;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -93,18 +93,13 @@ pub struct Target {
 /// Topic names by id.
 pub type Names = BTreeMap<TopicId, String>;
 
-/// Receives and prints the findings.
-trait Sink {
-    /// Prints an item of the store.
-    fn item(&mut self, item: &Item<'_>);
-    /// Prints a line about the metadata quorum: kind, place and content.
-    fn metadata(&mut self, kind: &str, at: &str, text: &str);
-    /// Prints the totals, at the end.
-    fn totals(&mut self, totals: &Totals);
-    /// The output.
-    fn lines(&mut self) -> &mut Lines;
-    /// Whether the output is still open.
-    fn is_open(&self) -> bool;
+/// What is printed, and how.
+#[derive(Clone, Copy)]
+struct Style {
+    /// All items, not only findings and segments.
+    dump: bool,
+    records: bool,
+    json: bool,
 }
 
 /// Counts of everything that was read.
@@ -132,11 +127,9 @@ pub fn run(command: &LogCommand, files: &dyn NodeFiles) -> Result<(), Failure> {
         LogCommand::Repair(args) => return repair::run(args, files),
         LogCommand::Lost(args) => return lost::run(args, files),
     };
-    let out: Box<dyn Write> = Box::new(std::io::BufWriter::new(std::io::stdout().lock()));
-    let totals = match target.dir.is_file() && target.more.is_empty() {
-        true => walk_file(files, target, records, dump, Lines::new(out))?,
-        false => walk(files, target, records, dump, Lines::new(out))?,
-    };
+    let style = Style { dump, records, json: target.json };
+    let totals =
+        if target.dir.is_file() && target.more.is_empty() { walk_file(files, target, style)? } else { walk(files, target, style)? };
     if totals.damage + totals.repairable > 0 { Err(Failure::Reported) } else { Ok(()) }
 }
 
@@ -151,6 +144,10 @@ pub fn check_owner(path: &Path) -> Result<(), Failure> {
         ))),
         _ => Ok(()),
     }
+}
+
+fn no_data_directory(dir: &DataDir) -> Failure {
+    Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display()))
 }
 
 fn usage(error: &StorageError) -> Failure {
@@ -177,18 +174,13 @@ fn lock(dir: &DataDir) -> Result<Option<DataDirLock>, Failure> {
     }
 }
 
-fn sink(target: &Target, records: bool, lines: Lines, names: Names) -> Box<dyn Sink> {
-    match target.json {
-        true => Box::new(json::Json::new(lines, names, records)),
-        false => Box::new(text::Text::new(lines, names, records)),
-    }
-}
-
 /// Reads a directory, or the chosen part of it.
-fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
+fn walk(files: &dyn NodeFiles, target: &Target, style: Style) -> Result<Totals, Failure> {
     let mut dirs: Vec<DataDir> = [&target.dir].into_iter().chain(&target.more).map(DataDir::new).collect();
     let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
-    if !dump && let Some(path) = block_on(coreline_storage::disks::first_unsettled(&OfflineDisk, &dirs)) {
+    if !style.dump
+        && let Some(path) = block_on(coreline_storage::disks::first_unsettled(&OfflineDisk, &dirs))
+    {
         let how =
             "start the node once, and verify then. If it takes the partition offline, put its files into the folder that the log names";
         return Err(Failure::Failed(format!("cannot verify {}, because it was moved or linked by hand: {how}", path.display())));
@@ -203,8 +195,7 @@ fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines
         Err(why) if damaged => (Choice::default(), Some(format!("{why}. Damage may be the reason: omit --topic to read everything"))),
         Err(why) => return Err(Failure::Usage(why)),
     };
-    let sink = sink(target, records, lines, found.names.clone());
-    let mut walk = Walk::new(sink, &dir, &found, choice, dump);
+    let mut walk = Walk::new(&dir, &found, choice, style);
     walk.totals.metadata_entries = found.entries;
     for finding in &found.findings {
         walk.item(Item::Finding(finding.clone()));
@@ -213,8 +204,13 @@ fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines
         walk.item(Item::Finding(Finding { severity: Severity::Note, path: dir.quorum(), position: None, why }));
         return walk.end();
     }
-    if dump && choice.is_everything() {
-        found.lines.iter().for_each(|(kind, at, text)| walk.sink.metadata(kind, at, text));
+    if style.dump && choice.is_everything() {
+        for (kind, at, text) in &found.lines {
+            match style.json {
+                true => walk.out.json(serde_json::json!({"type": "metadata", "kind": kind, "at": at, "text": text})),
+                false => walk.out.text(&format!("metadata {kind} {at}: {text}")),
+            }
+        }
     }
     if found.is_empty {
         // The start rejects an empty metadata log if partitions exist.
@@ -228,7 +224,7 @@ fn walk(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines
 }
 
 /// Reads one segment file, in a data directory or copied elsewhere.
-fn walk_file(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, lines: Lines) -> Result<Totals, Failure> {
+fn walk_file(files: &dyn NodeFiles, target: &Target, style: Style) -> Result<Totals, Failure> {
     if target.topic.is_some() {
         return Err(Failure::Usage(format!("{} is a file: --topic needs a data directory", target.dir.display())));
     }
@@ -248,8 +244,7 @@ fn walk_file(files: &dyn NodeFiles, target: &Target, records: bool, dump: bool, 
         held = lock(&dir)?;
         files.read_metadata(&dir, &mut found);
     }
-    let sink = sink(target, records, lines, found.names.clone());
-    let mut walk = Walk::new(sink, &dir, &found, Choice::default(), dump);
+    let mut walk = Walk::new(&dir, &found, Choice::default(), style);
     block_on(verify::walk_file(&path, tp.unwrap_or_default(), &mut walk)).map_err(|error| usage(&error))?;
     drop(held);
     walk.end()
@@ -269,14 +264,14 @@ fn other_kind(path: &Path) -> Option<&'static str> {
     }
 }
 
-/// Counts the visited items and passes those to be shown to the sink.
+/// Counts the visited items and prints those to be shown.
 struct Walk<'a> {
-    sink: Box<dyn Sink>,
+    out: Lines,
     totals: Totals,
     dir: &'a DataDir,
     found: &'a Found,
     choice: Choice,
-    dump: bool,
+    style: Style,
     /// The partition of the last segment.
     last: Option<TopicPartition>,
     /// Partitions that were reported as missing in the metadata.
@@ -286,9 +281,9 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(sink: Box<dyn Sink>, dir: &'a DataDir, found: &'a Found, choice: Choice, dump: bool) -> Walk<'a> {
+    fn new(dir: &'a DataDir, found: &'a Found, choice: Choice, style: Style) -> Walk<'a> {
         let (forgotten, gone) = (BTreeSet::new(), BTreeSet::new());
-        Walk { sink, totals: Totals::default(), dir, found, choice, dump, last: None, forgotten, gone }
+        Walk { out: Lines::stdout(), totals: Totals::default(), dir, found, choice, style, last: None, forgotten, gone }
     }
 
     /// Reports a partition that the store knows but a complete metadata log does not: the start would fail.
@@ -301,9 +296,10 @@ impl<'a> Walk<'a> {
 
     /// Prints the totals. A failed write is an error, but `verify` keeps its exit code if the reader closed the output.
     fn end(mut self) -> Result<Totals, Failure> {
-        self.sink.totals(&self.totals);
-        match self.sink.lines().end().map_err(Failure::from) {
-            Err(Failure::Closed) if !self.dump => Ok(self.totals),
+        let print = if self.style.json { json::totals } else { text::totals };
+        print(&mut self.out, &self.totals);
+        match self.out.end().map_err(Failure::from) {
+            Err(Failure::Closed) if !self.style.dump => Ok(self.totals),
             written => written.map(|()| self.totals),
         }
     }
@@ -347,17 +343,18 @@ impl Visitor for Walk<'_> {
             }
             Item::JournalEntry { .. } => {
                 totals.journal_entries += 1;
-                self.dump
+                self.style.dump
             }
-            _ => self.dump,
+            _ => self.style.dump,
         };
         if show {
-            self.sink.item(&item);
+            let print = if self.style.json { json::item } else { text::item };
+            print(&mut self.out, &self.found.names, self.style.records, &item);
         }
     }
 
     fn continues(&self) -> bool {
-        !self.dump || self.sink.is_open()
+        !self.style.dump || self.out.is_open()
     }
 
     fn wants(&self, tp: TopicPartition) -> bool {
@@ -365,7 +362,7 @@ impl Visitor for Walk<'_> {
     }
 
     fn wants_journal_batches(&self) -> bool {
-        self.dump
+        self.style.dump
     }
 
     fn fate(&self, tp: TopicPartition) -> Fate {

@@ -1,21 +1,33 @@
 //! `Lines`: the output of `coreline log`. The first write error is remembered and ends the command.
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, StdoutLock};
+
+use coreline_text::visible::{harmless, harmless_json};
 
 /// Lines of output.
 pub(crate) struct Lines {
-    out: Box<dyn Write>,
+    out: BufWriter<StdoutLock<'static>>,
     failed: Option<io::Error>,
 }
 
 impl Lines {
-    pub(crate) fn new(out: Box<dyn Write>) -> Lines {
-        Lines { out, failed: None }
+    pub(crate) fn stdout() -> Lines {
+        Lines { out: BufWriter::new(io::stdout().lock()), failed: None }
+    }
+
+    /// Writes a line of text, without the characters that could steer a terminal.
+    pub(crate) fn text(&mut self, line: &str) {
+        self.line(&harmless(line));
+    }
+
+    /// The same for JSON.
+    pub(crate) fn json(&mut self, json: impl Display) {
+        self.line(&harmless_json(&json.to_string()));
     }
 
     /// Writes a line, unless an earlier write has failed.
-    pub(crate) fn line(&mut self, line: &dyn Display) {
+    fn line(&mut self, line: &dyn Display) {
         if self.failed.is_none() {
             self.failed = writeln!(self.out, "{line}").err();
         }
@@ -28,9 +40,6 @@ impl Lines {
 
     /// Flushes the output; returns the first error of any write.
     pub(crate) fn end(&mut self) -> io::Result<()> {
-        match self.failed.take() {
-            Some(error) => Err(error),
-            None => self.out.flush(),
-        }
+        self.failed.take().map_or_else(|| self.out.flush(), Err)
     }
 }

@@ -16,7 +16,6 @@ use coreline_storage::disks::roster::Roster;
 use coreline_storage::io::{OfflineDisk, shared_memory};
 use coreline_storage::repair::{self, Keep, Outcome, Plan};
 use coreline_storage::verify::{self, Fate, Finding, Item, Severity, Visitor};
-use coreline_text::visible::{harmless, harmless_json};
 use coreline_wire::ids::TopicPartition;
 use futures_lite::future::block_on;
 use serde::Serialize;
@@ -72,7 +71,7 @@ pub(crate) fn run(args: &Repair, files: &dyn NodeFiles) -> Result<(), Failure> {
     for dir in &dirs {
         let shared = crate::lock(dir)?;
         if ![dir.root().join("meta.a"), dir.root().join("meta.b"), dir.quorum()].iter().any(|part| part.exists()) {
-            return Err(Failure::Usage(format!("{} is not a Coreline data directory", dir.root().display())));
+            return Err(crate::no_data_directory(dir));
         }
         if args.dry_run {
             locks.extend(shared);
@@ -86,9 +85,8 @@ pub(crate) fn run(args: &Repair, files: &dyn NodeFiles) -> Result<(), Failure> {
         if args.dry_run {
             return Err(Failure::Failed(format!("a repair of {} was interrupted: run it again without --dry-run", dir.root().display())));
         }
-        report
-            .notes
-            .push(format!("Finished an interrupted repair; the old files are in {}.", repair::finish(dir).map_err(failed)?.display()));
+        let old = repair::finish(dir).map_err(failed)?;
+        report.notes.push(format!("Finished an interrupted repair; the old files are in {}.", old.display()));
     }
     repair_all(args, files, &dirs, report)
 }
@@ -127,10 +125,9 @@ fn repair_all(args: &Repair, files: &dyn NodeFiles, dirs: &[DataDir], mut report
         report.notes.push("A checkpoint is lost: trimmed records may return, and a loss at either end of a log may not be listed.".into());
     }
     if damaged.is_empty() {
-        return report.print(
-            args,
-            if has_damaged_log { "The metadata log is damaged; the partitions need no repair." } else { "Nothing needs a repair." },
-        );
+        let summary =
+            if has_damaged_log { "The metadata log is damaged; the partitions need no repair." } else { "Nothing needs a repair." };
+        return report.print(args, summary);
     }
     let has_no_identity = |dir: &&DataDir| !matches!(block_on(dir.read_meta(&OfflineDisk)), Ok(Some(_)));
     if let Some(dir) = dirs.iter().find(has_no_identity).filter(|_| is_of_cluster || dirs.len() > 1) {
@@ -246,11 +243,11 @@ impl Report {
     }
 
     fn print(&self, args: &Repair, summary: &str) -> Result<(), Failure> {
-        let mut out = Lines::new(Box::new(std::io::BufWriter::new(std::io::stdout().lock())));
+        let mut out = Lines::stdout();
         if args.json {
-            out.line(&harmless_json(&serde_json::to_string_pretty(self).expect("a report is plain data")));
+            out.json(serde_json::to_string_pretty(self).expect("a report is plain data"));
         } else {
-            self.lines().chain([summary.to_owned()]).for_each(|line| out.line(&harmless(&line)));
+            self.lines().chain([summary.to_owned()]).for_each(|line| out.text(&line));
         }
         Ok(out.end()?)
     }
