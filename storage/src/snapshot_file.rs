@@ -125,14 +125,8 @@ impl SnapshotFile {
                 Some(snapshot) => snapshot.damaged = Some(error.to_string()),
             }
         }
-        let file = SnapshotFile {
-            dir: dir.to_path_buf(),
-            name: name.to_string(),
-            kind,
-            version_max,
-            sequence: newest.as_ref().map_or(0, |s| s.sequence),
-        };
-        Ok((file, newest))
+        let sequence = newest.as_ref().map_or(0, |s| s.sequence);
+        Ok((SnapshotFile { sequence, ..SnapshotFile::absent(dir, name, kind, version_max) }, newest))
     }
 
     /// A file of which nothing is known, not even whether it is there: to be removed before it is written.
@@ -232,17 +226,9 @@ pub fn open_envelope(path: &Path, bytes: &[u8], kind: SnapshotKind, version_max:
     if version > version_max {
         return Err(StorageError::NewerFormat { path: path.to_path_buf(), found: version, supported: version_max });
     }
-    let mut aligned = AlignedVec::with_capacity(content.len());
-    aligned.extend_from_slice(content);
-    Ok(Snapshot {
-        version,
-        sequence: u64_at(16),
-        bytes: aligned,
-        path: path.to_path_buf(),
-        damaged: None,
-        older_damaged: None,
-        alone: false,
-    })
+    let mut bytes = AlignedVec::with_capacity(content.len());
+    bytes.extend_from_slice(content);
+    Ok(Snapshot { version, sequence: u64_at(16), bytes, path: path.to_path_buf(), damaged: None, older_damaged: None, alone: false })
 }
 
 #[cfg(test)]

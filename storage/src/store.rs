@@ -13,7 +13,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::future::{Either, select, try_join3};
 
-use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, checkpoint_dir, journal_table_name};
+use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable};
 use crate::checkpoint::{Checkpoints, Resting, background, cycle, log_start};
 use crate::cleaner::Cleaner;
 use crate::cleaner::compaction::{CompactionConfig, CompactionReport};
@@ -116,11 +116,10 @@ impl<D: Disk> Store<D> {
         let Volume { dir, poison, claims, .. } = &*volume;
         config.validate().map_err(|why| StorageError::InvalidConfig { name: "store", value: 0, why })?;
         let (base, recovered) = CheckpointFile::open(&disk, dir, BASE_NAME).await?;
-        let recovered = recovered.ok_or_else(|| {
-            StorageError::corrupt(&checkpoint_dir(dir).join(BASE_NAME), None, "the file is missing: recovery has not run")
-        })?;
+        let recovered = recovered
+            .ok_or_else(|| StorageError::corrupt(&dir.checkpoints().join(BASE_NAME), None, "the file is missing: recovery has not run"))?;
         let deferred = RefCell::new(dir.list_deferred(&disk).await?.into_iter().collect());
-        let (mut table, _) = CheckpointFile::open(&disk, dir, &journal_table_name(journal_id)).await?;
+        let (mut table, _) = CheckpointFile::open(&disk, dir, &journal_id.to_string()).await?;
         table.start_after(base.sequence());
         let journal_config = JournalConfig { base_table: base.sequence(), ..JournalConfig::of(&config, poison.clone(), claims.clone()) };
         let journal = Journal::open(disk.clone(), dir.journal(journal_id), journal_config).await?;

@@ -31,7 +31,7 @@ pub struct RingSocket {
 }
 
 impl RingSocket {
-    /// Most bytes of one `receive`.
+    /// Most bytes of one `poll_receive`.
     pub const RECEIVE_BYTES: usize = BUFFER_BYTES;
 
     /// Takes a connected socket, which belongs to this thread's executor from now on.
@@ -40,13 +40,7 @@ impl RingSocket {
     }
 
     /// Waits for bytes, passes them to `take` and returns their number, 0 at the end of the stream. `None`: the socket is readable, and the
-    /// caller has to read it. If the future is dropped, the next call gets its bytes.
-    pub async fn receive(&self, take: impl FnOnce(&[u8])) -> io::Result<Option<usize>> {
-        let mut take = Some(take);
-        poll_fn(|cx| self.poll_receive(cx, |bytes| take.take().expect("bytes end the wait")(bytes))).await
-    }
-
-    /// The same without a future.
+    /// caller has to read it. If a task stops polling, the next call gets its bytes.
     #[inline]
     pub fn poll_receive(&self, cx: &mut Context<'_>, take: impl FnOnce(&[u8])) -> Poll<io::Result<Option<usize>>> {
         let Some((key, kind)) = self.receive.get() else {

@@ -13,7 +13,7 @@ use coreline_wire::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use rkyv::rancor;
 
 use super::basis::{Basis, Reference};
-use crate::data_dir::{DataDir, JournalId};
+use crate::data_dir::DataDir;
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::journal::{FrameId, Ticket};
@@ -66,21 +66,18 @@ impl CheckpointFile {
     /// Opens a table: the file for writing, and what it holds (with its sequence). A damaged file is an error that names it: a table is
     /// never taken for empty because it cannot be read.
     pub async fn open<D: Disk>(disk: &D, dir: &DataDir, name: &str) -> StorageResult<(CheckpointFile, Option<CheckpointTable>)> {
-        let (file, snapshot) = SnapshotFile::open(disk, &checkpoint_dir(dir), name, KIND, VERSION_WITH_CHANGES, TABLE_BYTES_MAX).await?;
-        let (name, mut basis) = (name.to_string(), Basis::new(checkpoint_dir(dir), name));
+        let (file, snapshot) = SnapshotFile::open(disk, &dir.checkpoints(), name, KIND, VERSION_WITH_CHANGES, TABLE_BYTES_MAX).await?;
+        let (name, mut basis) = (name.to_string(), Basis::new(dir.checkpoints(), name));
         let Some(snapshot) = snapshot else {
             return Ok((CheckpointFile { file, sequence: 0, name, alone: None, covers: Vec::new(), version: 0, basis }, None));
         };
         let path = snapshot.path.clone();
         // The damaged generation may have been the newer one: then what is left does not match the journal any more.
         if let Some(damaged) = snapshot.damaged {
-            return Err(StorageError::corrupt(
-                &path,
-                None,
-                format!(
-                    "the other copy of this file cannot be read and may be newer ({damaged}). Restore the data directory from a backup"
-                ),
-            ));
+            let why = format!(
+                "the other copy of this file cannot be read and may be newer ({damaged}). Restore the data directory from a backup"
+            );
+            return Err(StorageError::corrupt(&path, None, why));
         }
         snapshot.check_version(VERSION)?;
         let (head, mut table, reference) =
@@ -92,24 +89,15 @@ impl CheckpointFile {
         if let Some(reference) = reference {
             table = basis.read(disk, &reference, table).await?;
         }
-        let alone = snapshot.alone.then_some(path);
-        Ok((
-            CheckpointFile { file, sequence: head.sequence, name, alone, covers: head.covers, version: snapshot.version, basis },
-            Some(table),
-        ))
+        let (alone, version) = (snapshot.alone.then_some(path), snapshot.version);
+        Ok((CheckpointFile { file, sequence: head.sequence, name, alone, covers: head.covers, version, basis }, Some(table)))
     }
 
     /// Refuses a table whose other generation is gone: that may have been the newer one. Not for a table that a newer one covers: it was
     /// being removed.
     pub(crate) fn check_alone(&self) -> StorageResult<()> {
-        match &self.alone {
-            None => Ok(()),
-            Some(path) => Err(StorageError::corrupt(
-                path,
-                None,
-                "the other copy of this file is missing and may have been newer. Restore the data directory from a backup",
-            )),
-        }
+        let why = "the other copy of this file is missing and may have been newer. Restore the data directory from a backup";
+        self.alone.as_ref().map_or(Ok(()), |path| Err(StorageError::corrupt(path, None, why)))
     }
 
     /// Frames of journals that are not needed any more because of it; none when there is no table.
@@ -145,6 +133,11 @@ impl CheckpointFile {
         Ok(())
     }
 
+    /// Writes all entries of a table, without a basis.
+    pub(crate) async fn write_all<D: Disk>(&mut self, disk: &D, head: TableHead, table: &CheckpointTable) -> StorageResult<()> {
+        self.write(disk, head.sequence, &encode(&head, table.iter().map(|(tp, entry)| (*tp, entry)))).await
+    }
+
     /// Whether the newest content has a basis or amended producers.
     pub(super) fn has_changes(&self) -> bool {
         self.version == VERSION_WITH_CHANGES
@@ -157,23 +150,13 @@ impl CheckpointFile {
     }
 }
 
-/// Directory of the tables.
-pub(crate) fn checkpoint_dir(dir: &DataDir) -> PathBuf {
-    dir.root().join("checkpoint")
-}
-
 /// Name of the table that recovery writes.
 pub(crate) const BASE_NAME: &str = "base";
-
-/// Name of a journal's table.
-pub(crate) fn journal_table_name(journal: JournalId) -> String {
-    journal.to_string()
-}
 
 /// Names of the tables in the data directory, without generation.
 pub(crate) async fn table_names<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Vec<String>> {
     let mut names: Vec<String> = Vec::new();
-    for entry in disk.list_dir(&checkpoint_dir(dir)).await? {
+    for entry in disk.list_dir(&dir.checkpoints()).await? {
         if let Some((name, "a" | "b")) = entry.name.rsplit_once('.')
             && names.last().is_none_or(|last| last != name)
         {
@@ -281,10 +264,9 @@ pub(super) fn encode_changes<'a>(
             sums_prefix: e.sums.prefix.map_or(-1, i64::from),
             epochs: e.epochs.entries().iter().map(|s| (s.epoch.get(), s.start_offset.get())).collect(),
             producers_file: e.producers.file().map_or(-1, Offset::get),
-            producers_inline: if let SavedProducers::Inline(bytes) | SavedProducers::Amended(_, bytes) = &e.producers {
-                bytes.clone()
-            } else {
-                Vec::new()
+            producers_inline: match &e.producers {
+                SavedProducers::Inline(bytes) | SavedProducers::Amended(_, bytes) => bytes.clone(),
+                SavedProducers::None | SavedProducers::File(_) => Vec::new(),
             },
         })
         .collect();
@@ -345,11 +327,8 @@ fn decode_changes(version: u32, bytes: &[u8]) -> Result<(TableHead, CheckpointTa
     let mut entries = CheckpointTable::new();
     for e in table.entries {
         let tp = TopicPartition { topic: TopicId(e.topic), partition: e.partition };
-        let epochs = e
-            .epochs
-            .into_iter()
-            .map(|(epoch, start_offset)| EpochStart { epoch: LeaderEpoch::new(epoch), start_offset: Offset::new(start_offset) })
-            .collect();
+        let start = |(epoch, offset)| EpochStart { epoch: LeaderEpoch::new(epoch), start_offset: Offset::new(offset) };
+        let epochs = e.epochs.into_iter().map(start).collect();
         let (high_watermark, lone_end) = unpack_watermark(e.high_watermark, e.offset);
         let entry = CheckpointEntry {
             log_start: Offset::new(e.log_start),

@@ -58,15 +58,9 @@ impl<'a, D: Disk> LogCopy<'a, D> {
         }
         self.remove_all_but(&names).await?;
         self.done.retain(|name, _| names.contains(name));
-        let lacks = self
-            .log
-            .state
-            .borrow()
-            .segments
-            .iter()
-            .filter(|s| last && s.size > 0)
-            .map(|s| name::log_file(s.base_offset))
-            .find(|file| !names.contains(file));
+        let state = self.log.state.borrow();
+        let mut needed = state.segments.iter().filter(|s| last && s.size > 0).map(|s| name::log_file(s.base_offset));
+        let lacks = needed.find(|file| !names.contains(file));
         lacks.map_or(Ok(bytes), |file| Err(StorageError::corrupt(&self.log.path(&file), None, "the file is missing")))
     }
 
@@ -98,11 +92,8 @@ impl<'a, D: Disk> LogCopy<'a, D> {
             }
             let bytes = from.read_at(at, len as usize).await?;
             if bytes.len() as u64 != len {
-                return Err(StorageError::corrupt(
-                    from.path(),
-                    Some(at + bytes.len() as u64),
-                    format!("the file ends before byte {}", range.end),
-                ));
+                let why = format!("the file ends before byte {}", range.end);
+                return Err(StorageError::corrupt(from.path(), Some(at + bytes.len() as u64), why));
             }
             to.write_at(padded(disk, &bytes), at).await?;
         }

@@ -10,7 +10,7 @@ use coreline_wire::ids::{TopicId, TopicPartition};
 use super::Stores;
 use super::folder;
 use super::start::{Inventory, OpenDisks};
-use crate::checkpoint::table::{self, BASE_NAME, CheckpointFile};
+use crate::checkpoint::table::{BASE_NAME, CheckpointFile};
 use crate::cleaner::linked;
 use crate::data_dir::DataDir;
 use crate::error::{StorageError, StorageResult, fine_if_full};
@@ -122,9 +122,7 @@ async fn clear<D: Disk>(disk: &D, dir: &DataDir, is_earlier: &dyn Fn(TopicPartit
     let (mut base, table) = CheckpointFile::open(disk, dir, BASE_NAME).await?;
     let Some(mut table) = table.filter(|table| table.keys().any(|tp| is_earlier(*tp))) else { return Ok(()) };
     table.retain(|tp, _| !is_earlier(*tp));
-    let sequence = base.sequence() + 1;
-    let head = base.head(sequence, base.covers().to_vec());
-    base.write(disk, sequence, &table::encode(&head, table.iter().map(|(tp, entry)| (*tp, entry)))).await
+    base.write_all(disk, base.head(base.sequence() + 1, base.covers().to_vec()), &table).await
 }
 
 impl Inventory {

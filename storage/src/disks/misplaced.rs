@@ -12,7 +12,7 @@ use coreline_wire::ids::{Offset, TopicPartition};
 
 use super::folder::{self, Folder};
 use super::whereabouts::{self, Claim, Reach, Whereabouts};
-use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable};
+use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable};
 use crate::data_dir::{DataDir, JournalId};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
@@ -252,9 +252,8 @@ impl<D: Disk> Site<'_, D> {
         let mut table = merged_table(self.disk, self.dir).await?;
         let mut all = Vec::new();
         for &tp in partitions {
-            let entry = table
-                .remove(&tp)
-                .ok_or_else(|| StorageError::corrupt(&self.dir.checkpoints(), None, format!("the entry of {tp} has gone")))?;
+            let gone = || StorageError::corrupt(&self.dir.checkpoints(), None, format!("the entry of {tp} has gone"));
+            let entry = table.remove(&tp).ok_or_else(gone)?;
             all.push(Papers { tp, entry, deferred: Deferred::read(self.disk, self.dir, tp).await? });
         }
         Ok(all)
@@ -279,9 +278,7 @@ impl<D: Disk> Site<'_, D> {
             }
             table.insert(tp, entry);
         }
-        let sequence = base.sequence() + 1;
-        let head = base.head(sequence, base.covers().to_vec());
-        base.write(self.disk, sequence, &table::encode(&head, table.iter().map(|(tp, entry)| (*tp, entry)))).await
+        base.write_all(self.disk, base.head(base.sequence() + 1, base.covers().to_vec()), &table).await
     }
 }
 

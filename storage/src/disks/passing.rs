@@ -160,7 +160,8 @@ impl<D: Disk> Stores<D> {
     }
 
     pub(super) fn is_online(&self, disk: usize) -> bool {
-        self.not_offline().any(|online| online == disk)
+        let has_failed = || self.node().are_several() && self.node().volumes()[disk].poison.is_poisoned();
+        self.each().any(|(opened, _)| opened == disk) && !has_failed()
     }
 
     fn listed_in<'a>(&'a self, parcel: &'a Parcel) -> impl Iterator<Item = (&'a Store<D>, &'a Listing)> {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ids::{LeaderEpoch, TopicId, TopicPartition};
 
-use super::{Stores, Trouble, folder};
+use super::{Stores, folder};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
 use crate::recovery::deferred;
@@ -186,8 +186,6 @@ impl<D: Disk> Stores<D> {
     }
 
     pub(super) fn not_offline(&self) -> impl Iterator<Item = usize> {
-        self.each()
-            .map(|(disk, _)| disk)
-            .filter(|disk| !self.node().are_several() || self.node().volumes()[*disk].trouble() != Some(Trouble::Offline))
+        self.each().map(|(disk, _)| disk).filter(|disk| self.is_online(*disk))
     }
 }

@@ -151,11 +151,6 @@ impl DirectDisk {
         coreline_reactor::begin_files_elsewhere();
     }
 
-    /// What the device said about itself.
-    pub fn probe(&self) -> &DiskProbe {
-        &self.0.probe
-    }
-
     /// Runs `call` with the path on the pool, and again after a shortage.
     async fn on_path<T: Send + 'static>(
         &self,

@@ -20,25 +20,21 @@ pub(super) const FLUSH_FILE: &str = ".flush";
 
 /// Properties of a data directory's device. Its calls block: use it on a blocking thread or before the executors start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DiskProbe {
+pub(super) struct DiskProbe {
     /// The probed directory.
-    pub root: PathBuf,
+    pub(super) root: PathBuf,
     /// Alignment in bytes of positions and lengths of direct I/O: the device's, at least 4096, a power of two.
-    pub alignment: usize,
-    /// Alignment that `statx` reported, in bytes (memory, offset); `None` if the kernel or the file system does not report it.
-    pub reported: Option<(u32, u32)>,
+    pub(super) alignment: usize,
     /// Whether the device has FUA, a durable write without a separate flush; `None` if unknown.
-    pub fua: Option<bool>,
+    pub(super) fua: Option<bool>,
     /// Whether the device keeps writes in a volatile cache (`queue/write_cache` says "write back"); `None` if unknown.
-    pub volatile_cache: Option<bool>,
+    pub(super) volatile_cache: Option<bool>,
 }
 
 impl DiskProbe {
-    /// Probes the file system below `root`, an existing directory. Directories have no direct-I/O alignment, so this uses `.flush` or
-    /// creates a temporary file.
-    pub fn of(root: &Path) -> io::Result<DiskProbe> {
-        let reported = dio_alignment(root)?;
-        let (memory, offset) = reported.map_or((0, 0), |(memory, offset)| (memory as usize, offset as usize));
+    /// Probes the file system below `root`. Directories have no direct-I/O alignment, so this asks `.flush`, which must exist.
+    pub(super) fn of(root: &Path) -> io::Result<DiskProbe> {
+        let (memory, offset) = dio_alignment(&root.join(FLUSH_FILE))?.map_or((0, 0), |(memory, offset)| (memory as usize, offset as usize));
         // Buffers come from glommio's allocator, which aligns to 4096 bytes.
         if memory > ALIGNMENT_MIN || offset > ALIGNMENT_MAX || (offset > 0 && !offset.is_power_of_two()) {
             let why = format!(
@@ -48,7 +44,7 @@ impl DiskProbe {
         }
         let fua = queue(root, "fua").map(|text| text.trim() == "1");
         let volatile_cache = queue(root, "write_cache").map(|text| text.trim() == "write back");
-        Ok(DiskProbe { root: root.to_path_buf(), alignment: offset.max(ALIGNMENT_MIN), reported, fua, volatile_cache })
+        Ok(DiskProbe { root: root.to_path_buf(), alignment: offset.max(ALIGNMENT_MIN), fua, volatile_cache })
     }
 
     /// Whether a durable write is a single request: the device has FUA, or no volatile cache that must be flushed.
@@ -66,22 +62,8 @@ pub(super) fn is_lacking(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EPERM | libc::EINVAL))
 }
 
-/// Memory and offset alignment of a file below `root`; `None` if the file system reports none (0 or no support).
-fn dio_alignment(root: &Path) -> io::Result<Option<(u32, u32)>> {
-    let known = root.join(FLUSH_FILE);
-    let asked = if known.exists() {
-        statx_dio(&known)
-    } else {
-        let path = root.join(format!(".probe-{}-{:?}", std::process::id(), std::thread::current().id()));
-        std::fs::File::create(&path)?;
-        let asked = statx_dio(&path);
-        std::fs::remove_file(&path)?;
-        asked
-    };
-    Ok(asked?.filter(|&(memory, offset)| memory > 0 && offset > 0))
-}
-
-fn statx_dio(path: &Path) -> io::Result<Option<(u32, u32)>> {
+/// Memory and offset alignment of a file; `None` if the file system reports none (0 or no support).
+fn dio_alignment(path: &Path) -> io::Result<Option<(u32, u32)>> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut out = MaybeUninit::<libc::statx>::zeroed();
     // SAFETY: `path` is NUL-terminated and `out` is valid for writing one `statx`; both outlive the call.
@@ -92,7 +74,8 @@ fn statx_dio(path: &Path) -> io::Result<Option<(u32, u32)>> {
     }
     // SAFETY: zeroed memory is a valid `statx` (integers only), whether or not the kernel filled it.
     let out = unsafe { out.assume_init() };
-    Ok((out.stx_mask & libc::STATX_DIOALIGN != 0).then_some((out.stx_dio_mem_align, out.stx_dio_offset_align)))
+    let is_reported = out.stx_mask & libc::STATX_DIOALIGN != 0 && out.stx_dio_mem_align > 0 && out.stx_dio_offset_align > 0;
+    Ok(is_reported.then_some((out.stx_dio_mem_align, out.stx_dio_offset_align)))
 }
 
 /// An attribute of the block queue of the device below `root`. A partition uses the queue of its disk.
@@ -111,7 +94,7 @@ mod tests {
     fn a_durable_write_is_one_request_with_fua_or_without_a_cache() {
         let probe = |fua, volatile_cache| {
             let root = PathBuf::from("/");
-            DiskProbe { root, alignment: 4096, reported: None, fua, volatile_cache }.durable_write_is_one_request()
+            DiskProbe { root, alignment: 4096, fua, volatile_cache }.durable_write_is_one_request()
         };
         assert_eq!(probe(Some(true), Some(true)), Some(true));
         assert_eq!(probe(Some(false), Some(false)), Some(true), "nothing to flush");
@@ -123,9 +106,9 @@ mod tests {
     #[test]
     fn a_directory_has_an_alignment_of_at_least_a_page() {
         let dir = tempfile::tempdir().unwrap();
+        std::fs::File::create(dir.path().join(FLUSH_FILE)).unwrap();
         let probe = DiskProbe::of(dir.path()).unwrap();
         assert!(probe.alignment >= 4096 && probe.alignment.is_power_of_two(), "{probe:?}");
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the probe cleans up");
         let missing = DiskProbe::of(&dir.path().join("missing"));
         assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
     }

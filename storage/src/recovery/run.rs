@@ -12,7 +12,7 @@ use bytes::Bytes;
 use coreline_wire::ids::{Offset, TopicPartition};
 use futures_util::stream::{StreamExt, TryStreamExt};
 
-use crate::checkpoint::table::{self, BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, Covered, checkpoint_dir, table_names};
+use crate::checkpoint::table::{BASE_NAME, CheckpointEntry, CheckpointFile, CheckpointTable, Covered, table_names};
 use crate::cleaner::compaction::swap;
 use crate::cleaner::cut;
 use crate::data_dir::{DataDir, JournalId};
@@ -97,7 +97,7 @@ pub(crate) async fn recover_without<D: Disk>(
     is_away: &dyn Fn(TopicPartition) -> bool,
     now_ms: i64,
 ) -> StorageResult<RecoveryReport> {
-    for path in [dir.root(), &dir.journals(), &dir.topics(), &checkpoint_dir(dir)] {
+    for path in [dir.root(), &dir.journals(), &dir.topics(), &dir.checkpoints()] {
         disk.create_dir(path).await?;
     }
     // Nothing may be decided by bytes that were never durable.
@@ -181,9 +181,7 @@ pub(crate) async fn recover_without<D: Disk>(
     for (tp, entry) in &mut merged {
         entry.cut.take_if(|cut| !(cut.unfinished && waits(*tp)));
     }
-    let sequence = sequence_max + 1;
-    let content = table::encode(&base.head(sequence, drained), merged.iter().map(|(tp, entry)| (*tp, entry)));
-    base.write(disk, sequence, &content).await?;
+    base.write_all(disk, base.head(sequence_max + 1, drained), &merged).await?;
     // Everything is in the base table now.
     for mut table in others {
         table.remove(disk).await?;
@@ -234,8 +232,7 @@ async fn finish_cuts<D: Disk>(
 pub async fn begin_empty<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<RecoveryReport> {
     let (mut base, table) = CheckpointFile::open(disk, dir, BASE_NAME).await?;
     assert!(table.is_none(), "a directory formatted by this process has no checkpoint yet");
-    let content = table::encode(&base.head(1, Vec::new()), std::iter::empty());
-    base.write(disk, 1, &content).await?;
+    base.write_all(disk, base.head(1, Vec::new()), &CheckpointTable::new()).await?;
     Ok(RecoveryReport::default())
 }
 
@@ -283,13 +280,13 @@ impl Coverage {
     /// Refuses tables that are older than a journal: it was opened after a newer base, knows a newer table of its own, or has given up
     /// frames that no table makes no longer needed.
     pub(crate) fn check(&self, dir: &DataDir, id: JournalId, replayed: &ReplayReport) -> StorageResult<()> {
-        let tables = checkpoint_dir(dir);
+        let tables = dir.checkpoints();
         let (path, newest, why) = if replayed.base_table > self.base {
             let newest = format!("was opened after table {}", replayed.base_table);
             (tables.join(BASE_NAME), newest, format!("the table has sequence {}", self.base))
         } else if let Some(found) = self.older_than(id, replayed.newest_table) {
             let newest = format!("refers to table {}", replayed.newest_table);
-            (tables.join(table::journal_table_name(id)), newest, format!("the table has sequence {found}"))
+            (tables.join(id.to_string()), newest, format!("the table has sequence {found}"))
         } else {
             let covers = |c: &Covered| {
                 c.journal == id.0
@@ -299,7 +296,7 @@ impl Coverage {
                 return Ok(());
             }
             let newest = format!("has released its frames up to {} of generation {}", replayed.released.0, replayed.generation);
-            (tables.join(table::journal_table_name(id)), newest, "no table covers them".to_string())
+            (tables.join(id.to_string()), newest, "no table covers them".to_string())
         };
         let why = format!(
             "{why}, but the journal {} {newest}: this is an older copy of the table, and acknowledged records may be missing. Restore the data directory from a backup",
@@ -371,7 +368,7 @@ async fn read_tables<D: Disk>(disk: &D, dir: &DataDir) -> StorageResult<Tables> 
 
 /// A journal is made before the table of its store and before the first partition, and is never removed: what only it held is lost with it.
 pub(crate) fn journal_lost(dir: &DataDir, at: &Path) -> StorageError {
-    let tables = checkpoint_dir(dir);
+    let tables = dir.checkpoints();
     let why = format!(
         "the checkpoint tables in {} refer to a journal that is missing: acknowledged records may be lost. Restore the data directory from a backup",
         tables.display()
@@ -382,7 +379,7 @@ pub(crate) fn journal_lost(dir: &DataDir, at: &Path) -> StorageError {
 /// A table is written before the first journal is made: without any, what the journals hold cannot be put back.
 pub(crate) fn tables_lost(dir: &DataDir) -> StorageError {
     let why = "there is a journal, but the checkpoint tables (base.a and base.b) are missing. Restore the data directory from a backup";
-    StorageError::corrupt(&checkpoint_dir(dir), None, why)
+    StorageError::corrupt(&dir.checkpoints(), None, why)
 }
 
 async fn replay_journal<D: Disk>(

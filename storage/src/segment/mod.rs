@@ -264,12 +264,7 @@ pub fn decode_index_file<'a>(
     if &fixed[..8] != magic {
         return Err("another kind of file");
     }
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&fixed[..52]);
-    hasher.update(&[0; 4]);
-    hasher.update(&fixed[56..]);
-    hasher.update(entries);
-    if hasher.finalize() != int(52) {
+    if crc_around(file, 52) != int(52) {
         return Err("bad checksum");
     }
     if short(8) != INDEX_VERSION || usize::from(short(10)) != entry_bytes {
@@ -283,6 +278,13 @@ pub fn decode_index_file<'a>(
     }
     let max_timestamp = (long(40) >= 0).then(|| (long(32), Offset::new(long(40))));
     Ok((IndexFileHeader { base_offset, covered: int(48), next_offset: Offset::new(long(24)), max_timestamp }, entries))
+}
+
+/// The CRC-32 of a file that has it in the four bytes at `at`, which count as zeros.
+fn crc_around(file: &[u8], at: usize) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    [&file[..at], &[0; 4], &file[at + 4..]].into_iter().for_each(|part| hasher.update(part));
+    hasher.finalize()
 }
 
 /// First bytes of an offset index file.

@@ -252,12 +252,7 @@ impl SegmentSums {
         if &fixed[..8] != SUMS_MAGIC {
             return Err("another kind of file");
         }
-        let mut hasher = crc32fast::Hasher::new();
-        hasher.update(&fixed[..36]);
-        hasher.update(&[0; 4]);
-        hasher.update(&fixed[40..]);
-        hasher.update(sums);
-        if hasher.finalize() != int(36) {
+        if super::crc_around(file, 36) != int(36) {
             return Err("bad checksum");
         }
         if u16::from_le_bytes([fixed[8], fixed[9]]) != SUMS_VERSION {
@@ -280,8 +275,7 @@ impl SegmentSums {
 /// Writes into a sidecar of which partition it is: segments of two partitions may have the same base offset.
 pub fn sign(mut file: Vec<u8>, tp: TopicPartition) -> Vec<u8> {
     file[40..44].copy_from_slice(&owner(tp).to_le_bytes());
-    file[36..40].fill(0);
-    let crc = crc32fast::hash(&file);
+    let crc = super::crc_around(&file, 36);
     file[36..40].copy_from_slice(&crc.to_le_bytes());
     file
 }
@@ -289,10 +283,7 @@ pub fn sign(mut file: Vec<u8>, tp: TopicPartition) -> Vec<u8> {
 /// Reads the sidecar of a partition's segment.
 pub(crate) fn decode_signed(base_offset: Offset, tp: TopicPartition, file: &[u8]) -> Result<Sidecar, &'static str> {
     let sidecar = SegmentSums::decode(base_offset, file)?;
-    match file[40..44] {
-        ref signed if *signed == owner(tp).to_le_bytes() => Ok(sidecar),
-        _ => Err("of another partition"),
-    }
+    if file[40..44] == owner(tp).to_le_bytes() { Ok(sidecar) } else { Err("of another partition") }
 }
 
 /// Never 0.

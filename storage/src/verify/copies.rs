@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{Finding, Item, Severity, Visitor, of_error};
-use crate::checkpoint::table::{self, checkpoint_dir};
+use crate::checkpoint::table;
 use crate::data_dir::{CLEAN_KIND, DataDir, META_KIND};
 use crate::error::{StorageError, StorageResult};
 use crate::io::OfflineDisk;
@@ -57,7 +57,7 @@ pub(super) async fn identity_and_tables(dir: &DataDir, tables: &[String], visito
     let mut findings = vec![damaged_copy(dir.root(), "meta", META_KIND).await];
     for name in tables {
         let older = |found: Snapshot| found.older_damaged;
-        findings.push(copy_of(&checkpoint_dir(dir), name, table::KIND, table::TABLE_BYTES_MAX, older).await);
+        findings.push(copy_of(&dir.checkpoints(), name, table::KIND, table::TABLE_BYTES_MAX, older).await);
     }
     // Files that are unreadable or may be outdated are reported where they are read.
     findings.into_iter().flatten().flatten().for_each(|finding| visitor.item(Item::Finding(finding)));

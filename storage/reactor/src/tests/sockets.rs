@@ -1,6 +1,6 @@
 //! Sockets: receives and sends with and without provided buffers, cancellation, and more connections than the ring has room for.
 
-use std::io::{IoSlice, Read, Write};
+use std::io::{IoSlice, Read};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 
@@ -19,7 +19,7 @@ fn pair() -> (RingSocket, UnixStream) {
 /// The next bytes, and whether the ring has brought them.
 async fn next(socket: &RingSocket) -> (Vec<u8>, bool) {
     let mut bytes = Vec::new();
-    if socket.receive(|taken| bytes.extend(taken)).await.unwrap().is_some() {
+    if std::future::poll_fn(|cx| socket.poll_receive(cx, |taken| bytes.extend(taken))).await.unwrap().is_some() {
         return (bytes, true);
     }
     let mut room = [0; 1024];

@@ -63,6 +63,21 @@ pub struct Filtered {
     pub dropped: u64,
 }
 
+impl Filtered {
+    fn keep_whole(&mut self, batch: &ValidBatch) {
+        let (header, start) = (batch.header(), self.bytes.len());
+        self.bytes.extend_from_slice(batch.bytes());
+        self.note(header, start, if header.record_count == 0 { i64::MIN } else { header.max_timestamp });
+    }
+
+    /// Notes the batch that was appended to `bytes` from `start` on.
+    fn note(&mut self, header: &BatchHeader, start: usize, max_timestamp_ms: i64) {
+        // A batch is below 2 GiB.
+        let bytes = (self.bytes.len() - start) as u32;
+        self.batches.push(PlacedBatch { base_offset: Offset::new(header.base_offset), bytes, max_timestamp_ms });
+    }
+}
+
 /// Why a chunk was not processed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
@@ -125,13 +140,14 @@ impl Pass {
             let damaged = |e: String| Stop::Damaged(position, e);
             let (header, batch) = batch.map_err(|e| damaged(e.to_string()))?;
             let batch = batch.validate(Origin::Log).map_err(|e| damaged(e.to_string()))?;
-            self.filter_batch(&batch, &mut out).map_err(|stop| stop.unwrap_or_else(|| damaged("it cannot be compressed again".into())))?;
+            self.filter_batch(&batch, &mut out).ok_or_else(|| damaged("it cannot be compressed again".into()))?;
             position += header.size_bytes();
         }
         Ok(out)
     }
 
-    fn filter_batch(&mut self, batch: &ValidBatch, out: &mut Filtered) -> Result<(), Option<Stop>> {
+    /// `None` if the batch cannot be written again.
+    fn filter_batch(&mut self, batch: &ValidBatch, out: &mut Filtered) -> Option<()> {
         let header = *batch.header();
 
         let mut scratch = std::mem::take(&mut self.scratch);
@@ -157,31 +173,27 @@ impl Pass {
             None if discard => (Some(&[][..]), Some(Verdicts { kept: Vec::new(), tombstones: false })),
             verdicts => (payload, verdicts),
         };
-        let written = match (&verdicts, payload) {
+        let start = out.bytes.len();
+        match (&verdicts, payload) {
             (Some(verdicts), Some(payload)) => {
                 let kept = verdicts.kept.iter().filter(|keep| **keep).count();
                 out.dropped += (verdicts.kept.len() - kept) as u64;
                 let new_horizon = ((verdicts.tombstones || marks_nothing) && horizon.is_none())
                     .then(|| self.now_ms.saturating_add(self.delete_retention_ms));
-                if kept == 0 {
-                    if is_last {
-                        place(out, &header, true, |bytes| {
-                            retain::empty(&header, bytes);
-                            Ok(header.max_timestamp)
-                        })
-                    } else {
-                        Ok(())
-                    }
-                } else if kept == verdicts.kept.len() && new_horizon.is_none() {
-                    keep_whole(out, batch)
-                } else {
-                    place(out, &header, false, |bytes| rewrite(&header, payload, &verdicts.kept, new_horizon, bytes))
+                if kept == 0 && is_last {
+                    retain::empty(&header, &mut out.bytes);
+                    out.note(&header, start, i64::MIN);
+                } else if kept > 0 && kept == verdicts.kept.len() && new_horizon.is_none() {
+                    out.keep_whole(batch);
+                } else if kept > 0 {
+                    let max_timestamp_ms = rewrite(&header, payload, &verdicts.kept, new_horizon, &mut out.bytes)?;
+                    out.note(&header, start, max_timestamp_ms);
                 }
             }
-            _ => keep_whole(out, batch),
-        };
+            _ => out.keep_whole(batch),
+        }
         self.scratch = scratch;
-        written
+        Some(())
     }
 
     /// Which records stay; `None` when the records cannot be read.
@@ -246,47 +258,20 @@ fn records_of<'a>(batch: &'a ValidBatch, scratch: &'a mut Vec<u8>) -> Option<Rec
     Records::new(payload_of(batch, scratch)?, batch.header().record_count).ok()
 }
 
-fn keep_whole(out: &mut Filtered, batch: &ValidBatch) -> Result<(), Option<Stop>> {
-    let header = batch.header();
-    place(out, header, header.record_count == 0, |bytes| {
-        bytes.extend_from_slice(batch.bytes());
-        Ok(header.max_timestamp)
-    })
-}
-
-fn rewrite(header: &BatchHeader, payload: &[u8], kept: &[bool], horizon: Option<i64>, out: &mut Vec<u8>) -> Result<i64, Option<Stop>> {
+fn rewrite(header: &BatchHeader, payload: &[u8], kept: &[bool], horizon: Option<i64>, out: &mut Vec<u8>) -> Option<i64> {
     let mut rewriter = Rewriter::new(header, horizon);
-    let mut records = Records::new(payload, header.record_count).map_err(|_| None)?;
+    let mut records = Records::new(payload, header.record_count).ok()?;
     let (mut at, mut max_timestamp_ms) = (0, i64::MIN);
     for keep in kept {
-        let record = records.next().and_then(Result::ok).ok_or(None)?;
+        let record = records.next()?.ok()?;
         if *keep {
             max_timestamp_ms = max_timestamp_ms.max(coreline_wire::record::validate::timestamp_of(header, &record));
-            rewriter.push(header, &record, &payload[at..records.position()]).map_err(|_| None)?;
+            rewriter.push(header, &record, &payload[at..records.position()]).ok()?;
         }
         at = records.position();
     }
-    rewriter.finish(out).map_err(|_| None)?;
-    Ok(max_timestamp_ms)
-}
-
-/// Notes the batch that `write` appends; it returns the batch's largest timestamp.
-fn place(
-    out: &mut Filtered,
-    header: &BatchHeader,
-    without_records: bool,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<i64, Option<Stop>>,
-) -> Result<(), Option<Stop>> {
-    let before = out.bytes.len();
-    let max_timestamp_ms = write(&mut out.bytes)?;
-    let max_timestamp_ms = if without_records { i64::MIN } else { max_timestamp_ms };
-    // A batch is below 2 GiB.
-    out.batches.push(PlacedBatch {
-        base_offset: Offset::new(header.base_offset),
-        bytes: (out.bytes.len() - before) as u32,
-        max_timestamp_ms,
-    });
-    Ok(())
+    rewriter.finish(out).ok()?;
+    Some(max_timestamp_ms)
 }
 
 /// Largest size that one batch may unpack to, bytes; a larger one stays as it is.

@@ -31,13 +31,9 @@ impl KeyMap {
     }
 
     /// Keys in it.
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
         self.used
-    }
-
-    /// True when no key is in it.
-    pub fn is_empty(&self) -> bool {
-        self.used == 0
     }
 
     /// Every record up to this offset was looked at; -1 for none.

@@ -101,13 +101,7 @@ async fn compact<D: Disk>(
         let mut chunks = Chunks::new(source.size, io.read_bytes);
         while let Some(chunk) = next_chunk(source, &mut chunks, io).await? {
             let at = chunks.position();
-            let (back, learnt) = store
-                .disk
-                .compute(move || {
-                    let learnt = pass.learn(chunk, dirty.from);
-                    (pass, learnt)
-                })
-                .await;
+            let (learnt, back) = store.disk.compute(move || (pass.learn(chunk, dirty.from), pass)).await;
             pass = back;
             if !learnt.map_err(|stop| ended(log, source, at, stop))? {
                 complete = false;
@@ -162,13 +156,7 @@ async fn compact<D: Disk>(
             let mut chunks = Chunks::new(source.size, io.read_bytes);
             while let Some(chunk) = next_chunk(source, &mut chunks, io).await? {
                 let at = chunks.position();
-                let (back, filtered) = store
-                    .disk
-                    .compute(move || {
-                        let filtered = pass.filter(chunk);
-                        (pass, filtered)
-                    })
-                    .await;
+                let (filtered, back) = store.disk.compute(move || (pass.filter(chunk), pass)).await;
                 pass = back;
                 let Filtered { bytes, batches, dropped } = filtered.map_err(|stop| ended(log, source, at, stop))?;
                 report.records_dropped += dropped;
@@ -190,7 +178,7 @@ async fn compact<D: Disk>(
         }
         new_segments.push(new);
         report.segments_after += new_segments.len();
-        report.bytes_after += new_segments.iter().map(NewSegment::size_bytes).sum::<u64>();
+        report.bytes_after += new_segments.iter().map(|new| u64::from(new.size)).sum::<u64>();
         let seen_to = if is_last { cleaned_to } else { dirty.from };
         if !swap::exchange(cleaner, log, &mut swap_file, &replaced, std::mem::take(&mut new_segments), seen_to).await? {
             return Err(Ended::Gone);

@@ -37,7 +37,7 @@ pub(super) struct NewSegment<D: Disk> {
     pending: Vec<u8>,
     /// Bytes written, a multiple of the alignment.
     written: u64,
-    size: u32,
+    pub(super) size: u32,
     index: SegmentIndex,
     sums: SegmentSums,
     first_timestamp_ms: Option<i64>,
@@ -58,11 +58,6 @@ impl<D: Disk> NewSegment<D> {
             sums: SegmentSums::default(),
             first_timestamp_ms: None,
         }
-    }
-
-    /// Its bytes.
-    pub(super) fn size_bytes(&self) -> u64 {
-        u64::from(self.size)
     }
 
     /// Appends batches.
@@ -281,11 +276,7 @@ pub(super) async fn exchange<D: Disk>(
     store.poison.guard_unless_full(store.disk.sync_dir(&log.dir).await)?;
     commit(store, &mut swap_file.file, &content).await?;
     let gate = log.begin_swap();
-    let applied = apply(&store.disk, &log.dir, swap_file.file.sequence(), &content).await;
-    if let Err(error) = &applied {
-        store.poison.set(error);
-    }
-    applied?;
+    apply(&store.disk, &log.dir, swap_file.file.sequence(), &content).await.inspect_err(|error| store.poison.set(error))?;
     let bases: Vec<Offset> = new.iter().map(|s| s.base_offset).collect();
     let old: Vec<Offset> = sources.iter().map(|s| s.base_offset).collect();
     {
@@ -432,13 +423,10 @@ pub(crate) struct Exchange {
 /// Reads what there is about exchanges; `None` when nothing is. `Corrupt` when it is not known which files count.
 pub(crate) async fn read_exchange<D: Disk>(disk: &D, dir: &Path, files: &[DirEntry]) -> StorageResult<Option<Exchange>> {
     let kept = files.iter().any(|f| f.name == "compaction.a" || f.name == "compaction.b");
-    let staged: Vec<(String, u64)> = files
-        .iter()
-        .filter_map(|f| match name::parse(&f.name) {
-            FileKind::Compacted(_, generation) | FileKind::CompactedSums(_, generation) => Some((f.name.clone(), generation)),
-            _ => None,
-        })
-        .collect();
+    let staged = Vec::from_iter(files.iter().filter_map(|f| match name::parse(&f.name) {
+        FileKind::Compacted(_, generation) | FileKind::CompactedSums(_, generation) => Some((f.name.clone(), generation)),
+        _ => None,
+    }));
     if !kept && staged.is_empty() {
         return Ok(None);
     }
@@ -447,11 +435,8 @@ pub(crate) async fn read_exchange<D: Disk>(disk: &D, dir: &Path, files: &[DirEnt
     let generation = newest.unwrap_or(file.sequence());
     if let Some(damaged) = damaged.as_ref().filter(|_| staged.iter().any(|(_, of)| *of > generation)) {
         // It may be the one that says that these files count.
-        return Err(StorageError::corrupt(
-            &dir.join(NAME),
-            None,
-            format!("there are compacted files to put in place, but a copy of this file cannot be read: {damaged}"),
-        ));
+        let why = format!("there are compacted files to put in place, but a copy of this file cannot be read: {damaged}");
+        return Err(StorageError::corrupt(&dir.join(NAME), None, why));
     }
     let is_old = |f: &DirEntry| {
         matches!(name::parse(&f.name), FileKind::Log(base)

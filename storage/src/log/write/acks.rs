@@ -99,13 +99,13 @@ impl<D: Disk> Acks<D> {
 
     /// Frames up to `ticket` are durable: moves the durable ends of their logs forward, in order.
     pub(crate) fn frame_durable(&self, ticket: Ticket) {
-        self.durable.reached(ticket);
+        self.durable.reached.set(ticket);
         self.report_first();
     }
 
     /// Frames up to `ticket` are written: the same for logs whose appends are acknowledged then.
     pub(crate) fn frame_written(&self, ticket: Ticket) {
-        self.written.reached(ticket);
+        self.written.reached.set(ticket);
         self.report_first();
     }
 
@@ -140,8 +140,8 @@ impl<D: Disk> Acks<D> {
 
     /// Forgets all appends: no more acknowledgements.
     pub(crate) fn clear(&self) {
-        self.durable.clear();
-        self.written.clear();
+        self.durable.queue.borrow_mut().clear();
+        self.written.queue.borrow_mut().clear();
         self.put_off.borrow_mut().clear();
     }
 }
@@ -172,11 +172,6 @@ impl<D: Disk> Pending<D> {
         }
     }
 
-    /// The event has happened for frames up to this one; `report_some` reports it.
-    fn reached(&self, ticket: Ticket) {
-        self.reached.set(ticket);
-    }
-
     /// Calls `report` for the logs of the oldest appends whose event has happened, once per log with its highest end. Returns whether
     /// some are left.
     fn report_some(&self, report: impl Fn(&Rc<LogInner<D>>, Offset)) -> bool {
@@ -189,10 +184,7 @@ impl<D: Disk> Pending<D> {
         {
             let mut queue = self.queue.borrow_mut();
             for _ in 0..REPORTED_AT_ONCE {
-                if queue.front().is_none_or(|front| front.ticket > reached) {
-                    break;
-                }
-                let Some(done) = queue.pop_front() else { break };
+                let Some(done) = queue.pop_front_if(|front| front.ticket <= reached) else { break };
                 if done.log.completed_end.replace(Some(done.end_offset)).is_none() {
                     advanced.push(done.log);
                 }
@@ -205,10 +197,5 @@ impl<D: Disk> Pending<D> {
         }
         self.advanced.set(advanced);
         has_some()
-    }
-
-    /// Forgets all appends.
-    fn clear(&self) {
-        self.queue.borrow_mut().clear();
     }
 }

@@ -156,10 +156,7 @@ async fn flush_log<D: Disk>(
         let (step, placed) = {
             let state = log.state.borrow();
             let reached = state.segments.iter().find(|s| s.written < s.size).is_none_or(|s| (s.base_offset, s.written) >= target);
-            if reached {
-                return Ok(());
-            }
-            if state.deleted {
+            if reached || state.deleted {
                 return Ok(());
             }
             let Some(step) = next_write(&state, mode, store.journal.completed(), write_bytes, alignment) else { return Ok(()) };
