@@ -25,7 +25,7 @@ use crate::log::state::BlockHead;
 use crate::log::write::flusher::{FlushMode, flush_all};
 use crate::log::write::segment_writer::{give_back, segment_file};
 use crate::log::write::write_size::WriteSize;
-use crate::log::{Log, LogInner, aborted_file, index_loader, sums};
+use crate::log::{Log, LogInner, aborted_file, index_loader};
 use crate::segment::sums::{SavedSums, SumMarks};
 use crate::segment::{Segment, name};
 

@@ -1,7 +1,7 @@
 //! Blocking calls of the file system, made on the executor's pool.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 

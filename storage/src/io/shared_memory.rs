@@ -430,7 +430,7 @@ mod tests {
         const MIB: usize = 1 << 20;
         let dir = tempfile::tempdir_in(DEFAULT_DIR).unwrap();
         let file = dir.path().join("memory");
-        let memory = SharedMemory::from(MappedMemory::create_with_later(&file, dir.path(), MIB, 8 * MIB).unwrap());
+        let memory = SharedMemory::from(MappedMemory::create(&file, dir.path(), MIB, 8 * MIB).unwrap());
         let taken_mib = || std::fs::metadata(&file).unwrap().blocks() as usize * 512 / MIB;
         memory.take(8192..8193).unwrap().bytes_mut()[0] = 1;
         // A tmpfs with huge pages rounds up.

@@ -21,7 +21,8 @@ use crate::segment::name;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SegmentSums, Sidecar, decode_signed, extend_sum, sign};
 
 impl<D: Disk> SegmentRef<'_, D> {
-    /// Makes sure that the bytes `from..to` of a segment's file, below its send mark, are what was written there. Fine if the segment is gone.
+    /// Makes sure that the bytes `from..to` of a segment's file, below its send mark, are what was written there. Fine if the segment is
+    /// gone.
     pub(crate) async fn ensure_verified(&self, from: u32, to: u32) -> StorageResult<()> {
         let SegmentRef { store, log, base } = *self;
         super::load::load_head_for(store, log, base, to).await?;
@@ -63,7 +64,8 @@ impl<D: Disk> SegmentRef<'_, D> {
         }
     }
 
-    /// when the segment was exchanged meanwhile.
+    /// Reads bytes `from..to` of a segment's file, below its send mark, straight from the disk, and checks the blocks that they lie in.
+    /// `None` when the segment was exchanged meanwhile.
     pub(crate) async fn read_checked(&self, file: &D::File, from: u32, to: u32) -> StorageResult<Option<Vec<u8>>> {
         let start = from / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES;
         let begun = self.generation();
@@ -100,8 +102,8 @@ impl<D: Disk> SegmentRef<'_, D> {
         Err(StorageError::corrupt(&self.log.path(&name::sums_file(self.base)), None, "cannot load the checksums of the segment"))
     }
 
-    /// Blocks that have left the page cache since they were checked are checked again, those besides that a reader in sequence has read ahead
-    /// soon: the disk may return something else. One question to the kernel where all are there.
+    /// Blocks that have left the page cache since they were checked are checked again, those besides that a reader in sequence has read
+    /// ahead soon: the disk may return something else. One question to the kernel where all are there.
     async fn forget_evicted(&self, from: u32, to: u32) -> StorageResult<()> {
         let SegmentRef { store, log, base } = *self;
         if !store.open.send_supported.get() {
@@ -197,7 +199,8 @@ impl<D: Disk> SegmentRef<'_, D> {
         if self.missing_sums().is_none() {
             return Ok(());
         }
-        // The checkpoint has the newest sums of the active segment, and they come with its last block. If that is damaged, they are computed.
+        // The checkpoint has the newest sums of the active segment, and they come with its last block. If that is damaged, they are
+        // computed.
         let _ = super::load::load_head_for(store, log, base, u32::MAX).await;
         let swaps = log.steady().await;
         let Some(wanted) = self.missing_sums() else { return Ok(()) };
@@ -258,8 +261,8 @@ impl<D: Disk> SegmentRef<'_, D> {
         (first > 0).then_some(Wanted { whole: false, first, to: first * SUM_BLOCK_BYTES, next_offset: None })
     }
 
-    /// Hashes the log's own bytes from where `sums` ends up to `to`; every batch on the way is checked. `resume` is the start of a batch at or
-    /// before the end.
+    /// Hashes the log's own bytes from where `sums` ends up to `to`; every batch on the way is checked. `resume` is the start of a batch at
+    /// or before the end.
     async fn complete_sums(&self, sums: &mut SegmentSums, resume: u32, to: u32) -> StorageResult<()> {
         let (mut position, mut offset, mut window) = (resume, self.base, WINDOW_BYTES);
         while sums.end() < to {
@@ -318,8 +321,6 @@ impl<D: Disk> SegmentRef<'_, D> {
         Ok(())
     }
 }
-
-/// Reads bytes `from..to` of a segment's file, below its send mark, straight from the disk, and checks the blocks that they lie in. `None`
 
 /// The blocks whose bytes lack their expected sums, each with its end. `bytes` begin with the first block, and should reach up to `end`.
 pub(crate) fn mismatches(expected: Vec<(u32, u32)>, end: u32, bytes: &[u8]) -> impl Iterator<Item = (u32, u32)> {

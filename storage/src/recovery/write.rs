@@ -90,8 +90,8 @@ impl<D: Disk> Folder<'_, D> {
         self.path.join(name::log_file(base))
     }
 
-    /// Keeps what only the journal has of a partition into whose files it cannot be put, and lets the checkpoint say where the log ends: it is
-    /// not opened without that, so nobody takes what is left for all there was.
+    /// Keeps what only the journal has of a partition into whose files it cannot be put, and lets the checkpoint say where the log ends: it
+    /// is not opened without that, so nobody takes what is left for all there was.
     async fn set_aside(&mut self, entry: &mut CheckpointEntry, redo: &mut Redo, generation: u64, error: StorageError) -> StorageResult<()> {
         let path = self.path.join(name::cut_file(redo.start.segment_base, generation));
         let content: Vec<u8> = redo.segments.iter().flat_map(|segment| &segment.batches).flatten().copied().collect();
@@ -225,11 +225,8 @@ impl<D: Disk> Folder<'_, D> {
         let file = self.disk.open(&path, OpenMode::ReadWrite).await?;
         let size = file.size().await?;
         if size < u64::from(end) {
-            return Err(StorageError::corrupt(
-                &path,
-                Some(size),
-                format!("the file ends before position {end}, up to which it was flushed"),
-            ));
+            let why = format!("the file ends before position {end}, up to which it was flushed");
+            return Err(StorageError::corrupt(&path, Some(size), why));
         }
         if planted!(RedoBelowPlaced) {
             let mut block = self.disk.buffer(self.disk.alignment());
@@ -266,7 +263,8 @@ impl<D: Disk> Folder<'_, D> {
         let mut content: VecDeque<Bytes> = iter::once(Bytes::from(head_bytes)).chain(segment.batches.iter().cloned()).collect();
         let mut from = block_start;
         if head.is_none() && head_len > 0 {
-            // No image: the block was full when it was written, so it is there. It is not written again: that could tear what only it holds.
+            // No image: the block was full when it was written, so it is there. It is not written again: that could tear what only it
+            // holds.
             let on_disk = file.read_at(block_start as u64, alignment).await?;
             let (mut block, mut behind) = (vec![0; alignment], content.clone());
             take_into(&mut block, &mut behind);
@@ -318,11 +316,8 @@ impl<D: Disk> Folder<'_, D> {
         let file = self.disk.open(&path, OpenMode::ReadWrite).await?;
         let size = file.size().await?;
         if size < u64::from(point.position) {
-            return Err(StorageError::corrupt(
-                &path,
-                Some(size),
-                format!("the file ends before the checkpoint position {}", point.position),
-            ));
+            let why = format!("the file ends before the checkpoint position {}", point.position);
+            return Err(StorageError::corrupt(&path, Some(size), why));
         }
         if size != u64::from(point.position) {
             file.truncate(u64::from(point.position)).await?;

@@ -507,7 +507,7 @@ mod tests {
                     damage.push(why);
                 }
             };
-            block_on(segments(&OfflineDisk, &dir, TopicPartition::default(), Some(entry), None, &mut visitor));
+            block_on(segments(&dir, TopicPartition::default(), Some(entry), None, &mut visitor));
             damage.join("; ")
         };
         let gone = CheckpointEntry { log_start: Offset::new(50), ..entry.clone() };

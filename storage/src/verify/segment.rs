@@ -13,7 +13,7 @@ use super::{Finding, Item, SegmentSummary, Severity, Visitor};
 use crate::checkpoint::table::CheckpointEntry;
 use crate::error::StorageResult;
 use crate::io::offline::OfflineFile;
-use crate::io::{DiskFile, OfflineDisk, OpenMode};
+use crate::io::{Disk, DiskFile, OfflineDisk, OpenMode};
 use crate::log::sums::UNKNOWN_OFFSET;
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SegmentSums, decode_signed, extend_sum};

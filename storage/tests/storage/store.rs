@@ -12,7 +12,7 @@ use coreline_storage::config::Bypass;
 use coreline_storage::data_dir::{DataDir, JournalId, Meta};
 use coreline_storage::disks::Volume;
 use coreline_storage::io::sim::{CrashMode, Fault, SimDisk};
-use coreline_storage::io::{IoOp, Poison};
+use coreline_storage::io::{Disk, IoOp, Poison};
 use coreline_storage::journal::SyncMode;
 use coreline_storage::{
     AppendContext, AppendError, AppendOrigin, Appended, Claims, Log, LogConfig, ReadError, StorageError, Store, StoreConfig, begin_empty,

@@ -1,7 +1,7 @@
 //! `Lines`: the output of `coreline log`. The first write error is remembered and ends the command.
 
 use std::fmt::Display;
-use std::io::{self, BufWriter, StdoutLock};
+use std::io::{self, BufWriter, StdoutLock, Write};
 
 use coreline_text::visible::{harmless, harmless_json};
 

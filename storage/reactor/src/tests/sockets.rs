@@ -1,6 +1,6 @@
 //! Sockets: receives and sends with and without provided buffers, cancellation, and more connections than the ring has room for.
 
-use std::io::{IoSlice, Read};
+use std::io::{IoSlice, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 

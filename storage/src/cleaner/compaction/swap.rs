@@ -20,7 +20,7 @@ use crate::cleaner::Cleaner;
 use crate::error::{StorageError, StorageResult};
 use crate::io::{DirEntry, Disk, DiskBuffer, DiskFile, IoOp, OpenMode, padded};
 use crate::log::shard_logs::ShardLogs;
-use crate::log::{LogInner, index_loader, sums};
+use crate::log::{LogInner, index_loader};
 use crate::segment::name::{self, FileKind};
 use crate::segment::offset_index::OffsetEntry;
 use crate::segment::sums::{SUM_BLOCK_BYTES, SUMS_FILE_BYTES_MAX, SegmentSums, decode_signed, sign};

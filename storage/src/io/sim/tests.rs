@@ -3,7 +3,7 @@
 use futures_lite::future::{block_on, or, zip};
 
 use super::*;
-use crate::io::{Disk, DiskFile, OpenMode};
+use crate::io::{Disk, DiskBuffer, DiskFile, OpenMode};
 
 const FILE: &str = "/d/file";
 

@@ -10,8 +10,8 @@ use coreline_wire::ids::{LeaderEpoch, Offset, Position, TopicId, TopicPartition}
 use futures_lite::future::{block_on, or, yield_now, zip};
 
 use super::*;
-use crate::io::SimDisk;
 use crate::io::sim::{CrashMode, Fault, Rng};
+use crate::io::{Poison, SimDisk};
 use crate::space::budget::Claims;
 
 mod behaviour;

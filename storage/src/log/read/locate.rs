@@ -62,7 +62,8 @@ impl<D: Disk> SegmentRef<'_, D> {
         }
     }
 
-    /// on.
+    /// Position and offset of the first whole and sound batch that begins in `from..to`, with offsets that the segment can have from
+    /// `lowest` on.
     async fn next_batch(&self, from: u32, to: u32, lowest: Offset) -> StorageResult<Option<(u32, Offset)>> {
         let Some(highest) = self.log.state.borrow().segments.get(self.base).map(|segment| segment.next_offset) else { return Ok(None) };
         let largest = self.log.config.borrow().max_message_bytes.max(BATCH_BYTES_MAX);
@@ -106,8 +107,6 @@ impl<D: Disk> SegmentRef<'_, D> {
         Ok(None)
     }
 }
-
-/// Position and offset of the first whole and sound batch that begins in `from..to`, with offsets that the segment can have from `lowest`
 
 /// Larger batches are looked for only where the log takes them now.
 const BATCH_BYTES_MAX: u32 = 16 << 20;

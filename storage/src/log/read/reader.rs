@@ -171,8 +171,8 @@ fn sealed_end<D: Disk>(log: &LogInner<D>, base: Offset) -> Option<Offset> {
 }
 
 impl<D: Disk> SegmentRef<'_, D> {
-    /// Finds the batch that contains the offset, and some after it. An error when that lies where damage is; `None` when the damage has gone
-    /// meanwhile.
+    /// Finds the batch that contains the offset, and some after it. An error when that lies where damage is; `None` when the damage has
+    /// gone meanwhile.
     async fn scan_for(&self, from: u32, request: &ReadRequest) -> StorageResult<Option<ScanHint>> {
         let size = self.log.state.borrow().segments.get(self.base).map_or(0, |s| s.size);
         let mut batches: Vec<KnownBatch> = Vec::new();

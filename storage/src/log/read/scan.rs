@@ -31,6 +31,7 @@ impl<D: Disk> SegmentRef<'_, D> {
         self.read(true, from, to).await
     }
 
+    /// Reads bytes `from..to` of a segment, unchecked. `None` when the segment is gone or was cut below `to`.
     pub(crate) async fn read_raw(&self, from: u32, to: u32) -> StorageResult<Option<Bytes>> {
         self.read(false, from, to).await
     }
@@ -76,8 +77,8 @@ impl<D: Disk> SegmentRef<'_, D> {
         Ok(Some(bytes.into()))
     }
 
-    /// Walks batches from `from` (a batch's start) up to `to`, calling `visit` for each; it says whether to continue. Stops at `to` even within
-    /// a batch. Damage ends it with an error, once everything before that was visited.
+    /// Walks batches from `from` (a batch's start) up to `to`, calling `visit` for each; it says whether to continue. Stops at `to` even
+    /// within a batch. Damage ends it with an error, once everything before that was visited.
     pub(crate) async fn scan(&self, from: u32, to: u32, mut visit: impl FnMut(&ScannedBatch) -> bool) -> StorageResult<()> {
         let begun = self.generation();
         let mut position = from;
@@ -115,7 +116,7 @@ impl<D: Disk> SegmentRef<'_, D> {
         Ok(())
     }
 
-    /// As [`read_range`]; of a range with damage what lies before that, if it is enough for a header.
+    /// As [`Self::read_range`]; of a range with damage what lies before that, if it is enough for a header.
     pub(in crate::log) async fn read_sound(&self, from: u32, to: u32) -> StorageResult<Option<Bytes>> {
         let after_header = u64::from(from) + HEADER_BYTES as u64..u64::from(to);
         match self.read_range(from, to).await {
@@ -128,8 +129,6 @@ impl<D: Disk> SegmentRef<'_, D> {
         }
     }
 }
-
-/// Reads bytes `from..to` of a segment, unchecked. `None` when the segment is gone or was cut below `to`.
 
 fn concat(mut slices: Vec<Bytes>) -> Bytes {
     match slices.len() {
