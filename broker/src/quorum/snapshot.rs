@@ -7,7 +7,7 @@
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
 //! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
 //! registry, once it is used. Version 6 adds those of tiered storage, and version 7 the deletions, once they have records of their own.
-//! The bytes name their version themselves, because they also travel between nodes.
+//! Version 8 adds the slacks, once there has been one. The bytes name their version themselves, because they also travel between nodes.
 //!
 //! In every version the deleted topics come first, where earlier releases overlook them: rkyv reads from the end.
 
@@ -24,9 +24,10 @@ use coreline_metadata::removed_topics::RemovedTopics;
 use coreline_metadata::restore::Restore;
 use coreline_metadata::schemas::SchemaRecord;
 use coreline_metadata::security::SecurityRecord;
+use coreline_metadata::slack::Slack;
 use coreline_metadata::tiers::{self, TierRecord};
 use coreline_metadata::{BrokerImage, ConfigResource, ConfigResourceKind, Endpoint, ImagePosition, MetadataImage, TopicImage};
-use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicPartition};
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
@@ -34,7 +35,7 @@ use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
 
 /// Newest version of the content that this build reads and writes.
-pub(crate) const CONTENT_VERSION: u32 = 7;
+pub(crate) const CONTENT_VERSION: u32 = 8;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
@@ -47,6 +48,8 @@ const SCHEMAS_MAGIC: &[u8; 8] = b"CLQSvrs5";
 const TIERS_MAGIC: &[u8; 8] = b"CLQSvrs6";
 /// The end of version 7.
 const DELETIONS_MAGIC: &[u8; 8] = b"CLQSvrs7";
+/// The end of version 8.
+const SLACKS_MAGIC: &[u8; 8] = b"CLQSvrs8";
 /// The start of a snapshot with the deleted topics. Their length as a u64 follows, then they in postcard, then zeros up to [`ALIGNMENT`].
 const REMOVED_MAGIC: &[u8; 8] = b"CLQSgone";
 /// What rkyv needs of the place of its bytes.
@@ -57,6 +60,7 @@ pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(SLACKS_MAGIC) => 8,
         Some(DELETIONS_MAGIC) => 7,
         Some(TIERS_MAGIC) => 6,
         Some(SCHEMAS_MAGIC) => 5,
@@ -96,6 +100,8 @@ pub struct SnapshotContent {
     tiers: Vec<TierRecord>,
     #[rkyv(with = rkyv::with::Skip)]
     deletions: Option<StoredDeletions>,
+    #[rkyv(with = rkyv::with::Skip)]
+    slacks: Option<Vec<(TopicPartition, Slack)>>,
     #[rkyv(with = rkyv::with::Skip)]
     removed: RemovedTopics,
 }
@@ -148,6 +154,7 @@ impl SnapshotContent {
         let notes = legacy::notes(image);
         let mut configs: Vec<_> = image.configs().chain(notes.iter().map(|(resource, notes)| (resource, notes))).collect();
         configs.sort_unstable_by_key(|(resource, _)| *resource);
+        let slacks = image.all_partitions().filter_map(|(id, partition)| Some((id, partition.slack.as_deref()?.clone())));
         SnapshotContent {
             last,
             membership_id,
@@ -170,6 +177,7 @@ impl SnapshotContent {
             schemas: image.schemas.records(),
             tiers: image.tiers.records(),
             deletions: StoredDeletions::of(image),
+            slacks: image.has_had_slack.then(|| slacks.collect()),
             removed: if planted!(OldOffsetServed) { RemovedTopics::unknown() } else { image.removed_topics.clone() },
         }
     }
@@ -198,12 +206,16 @@ impl SnapshotContent {
         if let Some(deletions) = &self.deletions {
             append_part(&mut bytes, deletions, DELETIONS_MAGIC);
         }
+        if let Some(slacks) = &self.slacks {
+            append_part(&mut bytes, slacks, SLACKS_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, slacks) = take_part(bytes, SLACKS_MAGIC).map_err(|why| invalid(&format!("its part for slacks: {why}")))?;
         let (bytes, deletions) = take_part(bytes, DELETIONS_MAGIC).map_err(|why| invalid(&format!("its part for deletions: {why}")))?;
         let (bytes, tiers) = take_part(bytes, TIERS_MAGIC).map_err(|why| invalid(&format!("its part for tiers: {why}")))?;
         let (bytes, schemas) = take_part(bytes, SCHEMAS_MAGIC).map_err(|why| invalid(&format!("its part for schemas: {why}")))?;
@@ -221,6 +233,7 @@ impl SnapshotContent {
             schemas: schemas.unwrap_or_default(),
             tiers: tiers.unwrap_or_default(),
             deletions,
+            slacks,
             removed,
             ..content
         })
@@ -261,6 +274,12 @@ impl SnapshotContent {
         self.schemas.iter().for_each(|record| Arc::make_mut(&mut image.schemas).replay(record));
         self.tiers.iter().for_each(|record| tiers::replay(&mut image, &mut Default::default(), record));
         self.deletions.iter().for_each(|deletions| deletions.add_to(&mut image));
+        image.has_had_slack = self.slacks.is_some();
+        for (id, slack) in self.slacks.iter().flatten() {
+            let mut restore = Restore(&mut image);
+            let partition = restore.partition(*id).ok_or_else(|| format!("partition {id} in the metadata snapshot belongs to no topic"))?;
+            partition.slack = Some(Arc::new(slack.clone()));
+        }
         Ok(image)
     }
 }

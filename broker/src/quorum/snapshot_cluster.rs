@@ -31,7 +31,7 @@ impl ClusterContent {
     pub(super) fn of(image: &MetadataImage) -> Option<ClusterContent> {
         let has_more = |partition: &PartitionImage| {
             let plain = PartitionImage::of(partition.replicas.clone(), partition.isr.clone(), partition.leader, partition.leader_epoch);
-            *partition != PartitionImage { partition_epoch: partition.partition_epoch, ..plain }
+            *partition != PartitionImage { partition_epoch: partition.partition_epoch, slack: partition.slack.clone(), ..plain }
         };
         let nodes = image.brokers().map(|broker| StoredNode {
             id: broker.id,
@@ -45,7 +45,7 @@ impl ClusterContent {
             partitions: image
                 .all_partitions()
                 .filter(|(_, partition)| has_more(partition))
-                .map(|(tp, partition)| (tp, partition.clone()))
+                .map(|(tp, partition)| (tp, PartitionImage { slack: None, ..partition.clone() }))
                 .collect(),
             former_durability: image.former_durability.iter().map(|(topic, former)| (*topic, *former)).collect(),
         })

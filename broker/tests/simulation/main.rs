@@ -55,8 +55,8 @@ fn a_share_group_finishes_every_record_once() {
 }
 
 #[test]
-fn slow_followers_leave_the_isr_and_nothing_is_lost() {
-    explore("slow_followers_leave", cluster::run_with_objective, 4, &[("slow followers", 2), ("evictions", 5)]);
+fn commits_leave_out_late_followers_and_nothing_is_lost() {
+    explore("commits_leave_out", cluster::run_with_commit_wait, 8, cluster::COVERAGE_OF_WAITS);
 }
 
 #[test]

@@ -216,7 +216,7 @@ pub enum ControllerRequest {
         /// If they are, the setting that this is about; see `coreline_metadata::cordon`.
         report: Option<String>,
     },
-    /// Take slow followers out of ISRs, on behalf of their leader. Sent only at `balance.version` 1. The answer is `AlterPartitions`.
+    /// `AlterPartitions` as nodes of release 0.2.0 send it for slow followers.
     EvictFollowers {
         /// The leader.
         broker: BrokerId,
@@ -242,6 +242,15 @@ pub enum ControllerRequest {
     Judge(super::probation::Ruling),
     /// Delete topics and keep them, bring one back, or remove kept ones.
     Deletion(super::deletion::DeletionRequest),
+    /// Begin, widen or end the slack of partitions, on behalf of their leader. The answer is `AlterPartitions`.
+    AlterSlacks {
+        /// The leader.
+        broker: BrokerId,
+        /// Its broker epoch.
+        broker_epoch: i64,
+        /// Each ISR, which loses no member, with its slack.
+        changes: Vec<(IsrChange, Option<coreline_metadata::slack::Slack>)>,
+    },
 }
 
 /// Reads the request inside `OnBehalf`, and refuses one more inside that: a deep nest would overflow the stack.

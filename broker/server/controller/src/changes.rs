@@ -113,7 +113,7 @@ fn record(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -
     let (replicas, isr) = (before.replicas.clone(), before.isr.clone());
     let (leader, leader_epoch, partition_epoch) = (before.leader, before.leader_epoch, before.partition_epoch);
     if (PartitionImage { replicas, isr, leader, leader_epoch, partition_epoch, ..after.clone() }) != *before {
-        return MetadataRecord::PartitionState { partition: tp, state: Box::new(after.clone()) };
+        return MetadataRecord::partition_state(tp, after.clone());
     }
     MetadataRecord::PartitionChange {
         topic: tp.topic.0,

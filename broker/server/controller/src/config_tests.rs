@@ -257,7 +257,7 @@ fn the_value_of_a_removed_node_goes_on_only_where_no_line_has_one() {
 
 #[test]
 fn a_cluster_wide_setting_changes_with_the_last_file() {
-    let values = ["3", "2", "b,a", "true", "memory", "7", "8", "advise", "9000", "9001", "11", "120"];
+    let values = ["3", "2", "b,a", "true", "memory", "7", "8", "advise", "9000", "9001", "11", "120", "0"];
     let files = |line: &str| format!("cluster.join=a broker.rack=a {line}");
     for (name, value) in CLUSTER_WIDE_KEYS.into_iter().zip(values) {
         let (mut world, mut configs) = with_files(&[""; 3]);

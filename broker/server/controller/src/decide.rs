@@ -75,11 +75,12 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::FenceBroker { id, epoch } if image.is_cluster() => liveness::fence(image, *id, *epoch),
         ControllerRequest::FenceBroker { id, epoch } => broker::fence(image, *id, *epoch),
         ControllerRequest::LeaveBroker { id, epoch } => liveness::leave(image, *id, *epoch),
-        ControllerRequest::AlterPartitions { broker, broker_epoch, changes } => {
+        ControllerRequest::AlterPartitions { broker, broker_epoch, changes }
+        | ControllerRequest::EvictFollowers { broker, broker_epoch, changes } => {
             isr::alter_partitions(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
         }
-        ControllerRequest::EvictFollowers { broker, broker_epoch, changes } => {
-            isr::evict_followers(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
+        ControllerRequest::AlterSlacks { broker, broker_epoch, changes } => {
+            isr::alter_slacks(image, *broker, *broker_epoch, changes).map(ControllerResponse::AlterPartitions)
         }
         ControllerRequest::Maintain { steady, voters } => maintain::maintain(image, steady, voters, env.limits),
         ControllerRequest::FinishUpgrade { upgraded } => {

@@ -171,6 +171,9 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Less, _) if [CORELINE, DELETION, SAFETY].contains(&feature.name) && image.has_deletion_records() => {
             refuse("older nodes cannot read the metadata once a topic was deleted and kept at safety.version 1".to_owned())
         }
+        (std::cmp::Ordering::Less, _) if [CORELINE, SAFETY].contains(&feature.name) && image.has_had_slack => {
+            refuse("older nodes cannot read the metadata once replica.commit.wait.ms or a latency objective was in force".to_owned())
+        }
         (std::cmp::Ordering::Less, _)
             if [CORELINE, DELETION, SAFETY].contains(&feature.name) && image.topics().any(|topic| topic.is_deleted()) =>
         {

@@ -217,8 +217,8 @@ impl Draft {
         for ((partition, now), source) in (0..).zip(&self.topic(topic)?.partitions).zip(of_source) {
             if now.leader_epoch.get() < source + EPOCHS_AHEAD / 2 && !planted!(EpochNotRaised) {
                 let (leader_epoch, partition_epoch) = (LeaderEpoch::new(source + EPOCHS_AHEAD), now.partition_epoch + 1);
-                let state = Box::new(PartitionImage { leader_epoch, partition_epoch, ..now.clone() });
-                records.push(MetadataRecord::PartitionState { partition: TopicPartition { topic, partition }, state });
+                let state = PartitionImage { leader_epoch, partition_epoch, ..now.clone() };
+                records.push(MetadataRecord::partition_state(TopicPartition { topic, partition }, state));
             }
         }
         self.extend(records);

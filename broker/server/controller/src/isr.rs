@@ -3,10 +3,12 @@
 //! A change that names the current partition epoch moves that epoch, even if it is refused. The leader then sees in the image that its
 //! request is settled, and a delayed copy of the request cannot take effect later.
 //!
-//! An ISR of one replica that is not the leader asks for that replica to lead (`partition/election/succession.rs`). Controllers of earlier
-//! releases read such a request and refuse it.
+//! An ISR of one replica that is not the leader asks for that replica to lead (`partition/election/succession.rs`).
 
-use coreline_metadata::MetadataImage;
+use std::sync::Arc;
+
+use coreline_metadata::slack::Slack;
+use coreline_metadata::{MetadataImage, feature};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::BrokerId;
 
@@ -22,60 +24,65 @@ pub(super) fn alter_partitions(
     broker_epoch: i64,
     asked: &[IsrChange],
 ) -> Decision<Vec<Result<(), ApiError>>> {
-    alter_if(image, (broker, broker_epoch), asked, |_, _| Ok(()))
-}
-
-/// The same for followers that are only slow. The leader may have decided before a setting changed or a node was drained.
-pub(super) fn evict_followers(
-    image: &MetadataImage,
-    broker: BrokerId,
-    broker_epoch: i64,
-    asked: &[IsrChange],
-) -> Decision<Vec<Result<(), ApiError>>> {
-    alter_if(image, (broker, broker_epoch), asked, |state, isr| {
-        let refuse = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
-        let min_isr = state.now.min_isr(state.promise.min_insync_replicas);
-        if !image.topic_name(state.id.topic).is_some_and(|topic| image.evicts_slow_followers(topic)) {
-            return refuse("There is no latency objective, or the topic keeps slow followers.");
-        }
-        if !isr.iter().all(|id| state.now.isr.contains(id)) {
-            return refuse("An eviction admits no replica.");
-        }
-        if !image.has_floor(&state.nodes.disks, (state.id, &state.now), min_isr, |id| isr.contains(&id)) {
-            return refuse("The partition is moving, or too few replicas or racks would stay in sync.");
+    let asked = asked.iter().map(|change| (change, ()));
+    alter(image, (broker, broker_epoch), asked, |state, isr, ()| {
+        let is_handover = state.now.leader == broker && !isr.contains(&broker);
+        if is_handover && state.now.unclean_epoch == state.now.leader_epoch {
+            // The election goes on. The successor's log may contradict that of the leader, and of all that have copied from it.
+            state.lead_unclean(isr[0]);
+        } else if is_handover && state.now.isr.contains(&isr[0]) {
+            state.lead(isr[0]);
+        } else {
+            state.set_isr(isr);
         }
         Ok(())
     })
 }
 
-/// Makes the changes whose new ISR passes the usual checks and `also`.
-fn alter_if(
+/// The same for changes of the slack. Only the leader knows that one may end, and it is free to use less than it has asked for.
+pub(super) fn alter_slacks(
     image: &MetadataImage,
-    (broker, broker_epoch): (BrokerId, i64),
-    asked: &[IsrChange],
-    also: impl Fn(&ReplicaState<'_>, &[BrokerId]) -> Result<(), ApiError>,
+    broker: BrokerId,
+    broker_epoch: i64,
+    asked: &[(IsrChange, Option<Slack>)],
+) -> Decision<Vec<Result<(), ApiError>>> {
+    let highest_epoch = super::registration::highest_epoch(image);
+    alter(image, (broker, broker_epoch), asked.iter().map(|(change, slack)| (change, slack.as_ref())), |state, isr, slack| {
+        let (now, refuse) = (&state.now, |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message)));
+        // A smaller ISR leaves its former members in the ELR, and those may lack records.
+        if now.leader != broker || !now.isr.iter().all(|id| isr.contains(id)) || !state.suffice(isr) {
+            return refuse("The slack changes only with an ISR that is large enough, and that loses no member.");
+        }
+        let is_wider = |slack: &Slack| !slack.members.contains(&broker) && now.slack.as_ref().is_none_or(|before| slack.covers(before));
+        if slack.is_some_and(|slack| !is_wider(slack) || !now.elr.is_empty() || !image.has_level(feature::SAFETY, 1)) {
+            return refuse("A slack needs safety.version 1 and an empty ELR, and can only grow or end.");
+        }
+        state.set_isr(isr);
+        state.now.slack = slack.map(|slack| Arc::new(Slack { broker_epoch: highest_epoch, ..slack.clone() }));
+        Ok(())
+    })
+}
+
+/// Passes each change whose new ISR is valid to `make`.
+fn alter<'a, T>(
+    image: &MetadataImage,
+    sender: (BrokerId, i64),
+    asked: impl Iterator<Item = (&'a IsrChange, T)>,
+    make: impl Fn(&mut ReplicaState<'_>, &[BrokerId], T) -> Result<(), ApiError>,
 ) -> Decision<Vec<Result<(), ApiError>>> {
     let nodes = Nodes::of(image);
     let mut changes = Changes::new(image, &nodes);
-    let one = |change: &IsrChange| {
+    let one = |(change, more): (&IsrChange, T)| {
         let result = changes.edit(change.partition, |state| {
-            let checked = check(image, state, (broker, broker_epoch), change).and_then(|isr| also(state, &isr).map(|()| isr));
+            let checked = check(image, state, sender, change);
             if change.partition_epoch == state.now.partition_epoch {
                 state.now.partition_epoch += 1;
             }
-            let isr = checked?;
-            let is_handover = state.now.leader == broker && !isr.contains(&broker);
-            if is_handover && state.now.unclean_epoch == state.now.leader_epoch {
-                // The election goes on. The successor's log may contradict that of the leader, and of all that have copied from it.
-                state.lead_unclean(isr[0]);
-            } else {
-                state.set_isr(&isr);
-            }
-            Ok(())
+            make(state, &checked?, more)
         });
         result.unwrap_or_else(|| Err(ApiError::new(ErrorCode::UnknownTopicId, format!("Partition {} does not exist.", change.partition))))
     };
-    let answer = asked.iter().map(one).collect();
+    let answer = asked.map(one).collect();
     Decision { records: changes.into_records(), answer }
 }
 
@@ -96,7 +103,7 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
         return refuse(ErrorCode::InvalidUpdateVersion, format!("The partition epoch is {}.", now.partition_epoch));
     }
     let isr: Vec<BrokerId> = now.replicas.iter().copied().filter(|id| change.isr.iter().any(|(member, _)| member == id)).collect();
-    let names_successor = matches!(isr[..], [only] if !now.isr.contains(&only));
+    let names_successor = matches!(isr[..], [only] if !now.isr.contains(&only) || now.may_lack(now.leader));
     if isr.len() != change.isr.len() || !(isr.contains(&now.leader) || names_successor || is_nomination) {
         return refuse(ErrorCode::InvalidRequest, format!("The ISR must have the leader and distinct replicas of {:?}.", now.replicas));
     }
@@ -111,9 +118,11 @@ fn check(image: &MetadataImage, state: &ReplicaState<'_>, sender: (BrokerId, i64
     }
 }
 
-/// True if a follower has all committed records, and enough replicas are live to take writes without the leader.
+/// True if a follower is eligible, and enough replicas are live to take writes without the leader.
 pub(super) fn may_take_over(state: &ReplicaState<'_>, id: BrokerId) -> bool {
-    state.now.elr.contains(&id) && can_replace_leader(state, id)
+    // With a slack the ELR also has members while the leader gets along without them.
+    let is_needless = state.now.slack.is_some() && state.suffice(&state.now.isr) && !state.now.may_lack(state.now.leader);
+    state.now.elr.contains(&id) && !is_needless && can_replace_leader(state, id)
 }
 
 /// True if a follower outside the ISR may name one inside it as the leader. Only an ISR that commits nothing is given up for that.

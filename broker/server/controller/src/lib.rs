@@ -33,8 +33,6 @@ mod deletion_tests;
 mod disk_tests;
 mod disks;
 pub mod election;
-#[cfg(test)]
-mod eviction_tests;
 pub mod features;
 mod former;
 mod handover;
@@ -75,6 +73,8 @@ mod security_groups;
 pub mod security_tokens;
 pub mod security_users;
 pub mod shard_moves;
+#[cfg(test)]
+mod slack_tests;
 mod spread;
 #[cfg(test)]
 mod succession_tests;

@@ -3,7 +3,7 @@
 //! A request with a stale broker epoch changes nothing. A fenced node leads nothing and is in no ISR.
 
 use coreline_metadata::record::MetadataRecord;
-use coreline_metadata::{BrokerImage, MetadataImage};
+use coreline_metadata::{BrokerImage, MetadataImage, PartitionImage};
 use coreline_wire::ids::BrokerId;
 
 use super::changes::Changes;
@@ -35,7 +35,9 @@ pub(super) fn fence(image: &MetadataImage, id: BrokerId, epoch: i64) -> Decision
     if current(image, id, epoch).is_some_and(|broker| !broker.fenced) {
         let nodes = Nodes::of(image).without(id);
         let mut changes = Changes::new(image, &nodes);
-        changes.edit_where(|partition| partition.isr.contains(&id), |_, state| state.leave_isr(id));
+        // An elected replica may have needed it for its comparison.
+        let counts_on_it = |partition: &PartitionImage| partition.isr.contains(&id) || partition.slack.is_some() && partition.elr.contains(&id);
+        changes.edit_where(counts_on_it, |_, state| state.leave_isr(id));
         records = changes.into_records();
         records.push(MetadataRecord::FenceBroker { id, epoch });
     }

@@ -102,20 +102,14 @@ fn the_last_replica_of_a_rack_stays_eligible_until_the_minimum_is_lowered() {
 }
 
 #[test]
-fn no_eviction_takes_the_last_replica_outside_the_leaders_rack() {
-    for (racks, min, staying, is_granted) in [
-        (["a", "a", "b"], "1", [1, 2], false),
-        (["a", "a", "b"], "1", [1, 3], true),
-        (["a", "b", "c"], "2", [1, 2], true),
-        (["a", "b", "c"], "3", [1, 2], false),
-    ] {
+fn no_commit_leaves_out_the_last_replica_outside_the_leaders_rack() {
+    for (racks, min, members) in [(["a", "a", "b"], "1", &[2][..]), (["a", "b", "c"], "2", &[2, 3]), (["a", "b", "c"], "3", &[])] {
         let mut world = world(&racks, &[1, 2, 3]);
         set(&mut world, MIN_RACKS_KEY, min).unwrap();
         world.set(ConfigResource::broker_default(), OBJECTIVE_KEY, Some("10")).unwrap();
-        let request = world.isr_request(world.first_of("t"), &broker_ids(&staying));
-        let ControllerRequest::AlterPartitions { broker, broker_epoch, changes } = request else { panic!("{request:?}") };
-        world.submit(&ControllerRequest::EvictFollowers { broker, broker_epoch, changes });
-        assert_eq!(world.partition("t").isr.len() == 2, is_granted, "{racks:?}, {min}, {staying:?}");
+        let (rule, partition) = (coreline_metadata::slack::CommitRule::of(&world.image, "t").unwrap(), world.partition("t"));
+        let slack = rule.slack(partition, &partition.isr, 2, &coreline_metadata::racks::RackRules::of(&world.image, "t"));
+        assert_eq!(slack.map_or(Vec::new(), |slack| slack.members), broker_ids(members), "{racks:?}, {min}");
     }
 }
 

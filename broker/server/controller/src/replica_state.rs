@@ -3,10 +3,14 @@
 //! They keep one promise: every member of the ISR and the ELR has all records below the high watermark. It holds because a leader moves
 //! the high watermark only while the ISR has at least min ISR members, in enough racks. A leader from outside both sets is noted as an
 //! unclean election.
+//!
+//! A slack (`metadata/src/slack.rs`) weakens the promise: some members may lack records. Then the ELR is not emptied, and a replica is
+//! elected only while enough members are live for it to find the longest log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use coreline_storage::config::DurabilityClass;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
 use coreline_metadata::config::promise::Promise;
@@ -251,26 +255,33 @@ impl<'a> ReplicaState<'a> {
     /// Finds a leader if there is none: from the ISR, else from the ELR. Otherwise the partition waits, unless `unclean` allows a loss or
     /// nobody is left to wait for and the last leader is back.
     pub(super) fn elect(&mut self, unclean: bool) {
-        if self.now.leader != BrokerId::NONE {
+        let members = self.now.isr.iter().chain(&*self.now.elr).copied();
+        let is_decidable = self.now.is_complete_among(members.filter(|id| self.nodes.can_lead(self.id, *id)));
+        if self.now.leader != BrokerId::NONE && (is_decidable || !self.now.may_lack(self.now.leader)) {
             return;
         }
-        if let Some(id) = self.best(&self.now.isr) {
+        if let Some(id) = self.best(&self.now.isr).filter(|_| is_decidable) {
             return self.lead(id);
         }
-        if let Some(id) = self.best(&self.now.elr).or_else(|| self.best(&self.now.replicas).filter(|_| planted!(LeaderFromOutside))) {
+        let eligible = self.best(&self.now.elr).filter(|_| is_decidable);
+        if let Some(id) = eligible.or_else(|| self.best(&self.now.replicas).filter(|_| planted!(LeaderFromOutside))) {
             self.set_isr(&[id]);
             return self.lead(id);
         }
         // A node that is stopping may still be in the ISR.
         self.set_isr(&[]);
-        let last = Some(self.now.last_leader).filter(|id| self.nodes.can_lead(self.id, *id) && (unclean || self.now.elr.is_empty()));
+        // In a weak class, power cuts may leave too few members for a comparison, as they may leave none. Otherwise disks are missing.
+        let is_beyond_class = self.promise.class != DurabilityClass::Durable && !self.now.is_complete_among(self.now.elr.iter().copied());
+        let awaits_nobody = self.now.elr.is_empty() || is_beyond_class;
+        let last = Some(self.now.last_leader).filter(|id| self.nodes.can_lead(self.id, *id) && (unclean || awaits_nobody));
         // Any other replica may have more than a copy. The one that is elected compares the logs, so all must be there.
         let can_compare = self.now.elr.is_empty() && self.now.replicas.iter().all(|id| self.nodes.can_lead(self.id, *id));
         let last = last.or(self.now.copy_holder().filter(|id| can_compare || unclean && self.nodes.can_lead(self.id, *id)));
         // The lengths of the logs are unknown here. A replica that is being added, or is on a newer disk, probably has less.
         let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.can_lead(self.id, *id));
         let is_empty = |id: BrokerId| self.nodes.left_behind.contains(&(id, self.id));
-        let best_guess = || active.min_by_key(|id| (is_empty(*id), self.now.adding.contains(id), self.nodes.first_epoch(*id)));
+        let is_other = |id: &BrokerId| !self.now.elr.contains(id);
+        let best_guess = || active.min_by_key(|id| (is_other(id), is_empty(*id), self.now.adding.contains(id), self.nodes.first_epoch(*id)));
         if let Some(id) = last.or_else(best_guess) {
             self.lead_unclean(id);
         }
@@ -280,6 +291,7 @@ impl<'a> ReplicaState<'a> {
     pub(super) fn lead_unclean(&mut self, id: BrokerId) {
         self.now.isr = Arc::from([id]);
         self.now.elr = Arc::default();
+        self.now.slack = None;
         self.unclean = true;
         self.lead(id);
     }
@@ -327,6 +339,7 @@ impl<'a> ReplicaState<'a> {
         staying.len() >= min_isr(self.promise.min_insync_replicas, target.len()).max(as_before)
             && self.racks.count(&staying) == self.racks.count(&target)
             && self.best(&staying).is_some()
+            && !staying.iter().any(|id| now.may_lack(*id))
             && !now.removing.iter().any(|id| self.must_keep(*id))
     }
 
@@ -371,7 +384,10 @@ impl<'a> ReplicaState<'a> {
             self.set_replicas(replicas.into());
         }
         self.elect(false);
-        if self.suffice(&self.now.isr) && !planted!(ElrKept) {
+        if planted!(SlackEndsWithLeaver) && !self.now.elr.is_empty() && !self.new_epoch && !self.now.may_lack(self.now.leader) {
+            self.now.slack.take_if(|_| self.now.isr.len() > 1);
+        }
+        if self.suffice(&self.now.isr) && self.now.slack.is_none() && !planted!(ElrKept) {
             self.now.elr = Arc::default();
         }
         if let Some(successor) = self.wanted_successor() {

@@ -61,6 +61,8 @@ pub struct MetadataImage {
     pub highest_node_id: Option<BrokerId>,
     /// The weaker classes that topics had before their present ones.
     pub former_durability: Arc<BTreeMap<TopicId, FormerDurability>>,
+    /// True once the metadata log has had a slack, which release 0.2.0 cannot read.
+    pub has_had_slack: bool,
     pub(crate) partition_count: usize,
     pub(crate) deletions: super::deleted::Deletions,
     /// The topics that were deleted.

@@ -38,6 +38,7 @@ pub mod schemas;
 pub mod security;
 pub mod security_users;
 pub mod shared_map;
+pub mod slack;
 mod stored_arc;
 pub mod tiers;
 pub mod topic_name;

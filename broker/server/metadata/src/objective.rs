@@ -1,4 +1,4 @@
-//! The latency objective in the metadata, and the rule for how far an ISR may shrink for its sake. Pure.
+//! The latency objective in the metadata, and the rule for how few replicas may have a record for its sake. Pure.
 //!
 //! Leaders and the controller apply the same rule, each to the metadata that it has.
 
@@ -12,14 +12,14 @@ use crate::{MetadataImage, PartitionImage};
 
 /// The setting with the p99 of Produce that the cluster tries to hold.
 pub const OBJECTIVE_KEY: &str = "latency.objective.ms";
-/// The setting that says for how long a slow follower stays out of the ISR.
+/// The setting that says for how long a sick node is set aside.
 pub(crate) const RETURN_KEY: &str = "replica.slow.return.ms";
-/// The setting of a topic that keeps slow followers in its ISR where it is `false`.
+/// The setting of a topic that waits for slow and sick followers where it is `false`.
 pub const EVICTION_KEY: &str = "replica.slow.eviction.enable";
 
-/// The fewest replicas that an eviction leaves in the ISR: min ISR, a majority of the replicas, and two.
+/// The fewest replicas that a commit needs, and that probation leaves in the ISR: min ISR, a majority of the replicas, and two.
 pub fn isr_floor(replicas: usize, min_isr: usize) -> usize {
-    if planted!(EvictedBelowFloor) { 1 } else { min_isr.max(replicas / 2 + 1).max(2) }
+    if planted!(CommittedBelowFloor) { 1 } else { min_isr.max(replicas / 2 + 1).max(2) }
 }
 
 impl MetadataImage {
@@ -29,11 +29,6 @@ impl MetadataImage {
             Value::Int(ms) => Some(ms.unsigned_abs() * 1_000),
             _ => None,
         }
-    }
-
-    /// True if slow followers may leave the ISRs of the topic with this name.
-    pub fn evicts_slow_followers(&self, topic: &str) -> bool {
-        self.has_balance() && self.latency_objective_us().is_some() && !self.keeps_slow_followers(topic)
     }
 
     pub(crate) fn keeps_slow_followers(&self, topic: &str) -> bool {
@@ -58,7 +53,7 @@ impl MetadataImage {
             return false;
         }
         // Otherwise there is no rack to lose, and the settings need not be read.
-        if !self.are_apart(&partition.replicas) || planted!(LastRackEvicted) {
+        if !self.are_apart(&partition.replicas) {
             return true;
         }
         self.are_apart(&firm) && self.topic_name(tp.topic).is_some_and(|topic| RackRules::of(self, topic).are_met_by(&firm))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coreline_wire::ids::{BrokerId, LeaderEpoch};
 use serde::{Deserialize, Serialize};
 
+use super::slack::Slack;
 use super::stored_arc;
 
 /// The value of `min.insync.replicas` in a cluster where it is not set: 2 from three replicas on, otherwise 1.
@@ -27,7 +28,7 @@ pub struct PartitionImage {
     /// Increases with each change of the partition.
     pub partition_epoch: i32,
     /// Eligible leader replicas (KIP-966): they left the ISR when it was too small for the high watermark to move, so they still have all
-    /// records below it.
+    /// records below it. With a slack, all that leave stay here.
     #[serde(with = "stored_arc")]
     pub elr: Arc<[BrokerId]>,
     /// Replicas that a reassignment adds.
@@ -46,6 +47,9 @@ pub struct PartitionImage {
     /// data directory while another one has its place, or its [`copy_mark`]. While there is a leader: -1, or its
     /// [`PartitionImage::successor`].
     pub last_leader: BrokerId,
+    /// Set while members of the ISR and the ELR may lack committed records. It is stored apart, and needs `safety.version` 1.
+    #[serde(skip)]
+    pub slack: Option<Arc<Slack>>,
 }
 
 impl PartitionImage {
@@ -68,6 +72,7 @@ impl PartitionImage {
             planned: Arc::default(),
             unclean_epoch: LeaderEpoch::NONE,
             last_leader: BrokerId::NONE,
+            slack: None,
         }
     }
 
@@ -93,9 +98,22 @@ impl PartitionImage {
         self.replicas.iter().copied().find(|id| copy_mark(*id) == self.last_leader)
     }
 
+    /// True if the slack names this replica.
+    pub fn may_lack(&self, id: BrokerId) -> bool {
+        self.slack.as_ref().is_some_and(|slack| slack.members.contains(&id))
+    }
+
+    /// True if one of these members of the ISR and the ELR has all committed records, provided that there are any.
+    pub fn is_complete_among(&self, members: impl IntoIterator<Item = BrokerId>) -> bool {
+        self.slack.as_ref().is_none_or(|slack| !slack.allows(members))
+    }
+
     /// The nodes of which one has to return next, so that a partition without a leader gets one. Empty if it needs an unclean election.
     pub fn awaited(&self, is_active: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
+        let absent = || self.elr.iter().copied().filter(|id| !is_active(*id));
         match self.copy_holder() {
+            _ if !self.elr.is_empty() && !self.is_complete_among(self.elr.iter().copied()) => Vec::new(),
+            _ if self.slack.is_some() && absent().next().is_some() => absent().collect(),
             _ if !self.elr.is_empty() => self.elr.to_vec(),
             Some(_) => self.replicas.iter().copied().filter(|id| !is_active(*id)).take(1).collect(),
             None => Vec::from_iter(self.last_holder()),

@@ -56,12 +56,20 @@ pub mod bugs {
         FollowerWatermarkUnbounded,
         /// acks=all is answered when the leader alone has the records. This bug and all after it are outside the model of replication.
         AcknowledgedBeforeFollowers,
-        /// A slow follower stops counting when its eviction is requested.
-        EvictedBeforeCommit,
-        /// Slow followers leave the ISR however few replicas stay.
-        EvictedBelowFloor,
-        /// A slow follower leaves the ISR although it is the last one outside the leader's rack.
-        LastRackEvicted,
+        /// Commits leave out late followers however few replicas stay.
+        CommittedBelowFloor,
+        /// Commits leave out the only follower outside the leader's rack.
+        LastRackSkipped,
+        /// A slack ends when a member leaves the ISR, whatever the others have.
+        SlackEndsWithLeaver,
+        /// An answer to a comparison still counts in a later leader epoch, although its replica has acknowledged more since.
+        OldAnswerCounts,
+        /// A replica that has lost records counts in a comparison.
+        LostLogAnswers,
+        /// A leader leaves out a follower before the metadata have the slack.
+        SlackUnannounced,
+        /// A leader ends the slack before all members have caught up.
+        SlackEndedEarly,
         /// The high watermark moves although the ISR is in too few racks.
         MinRacksIgnored,
         /// An append that has waited is placed although the lead was lost meanwhile.

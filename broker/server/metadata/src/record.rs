@@ -14,6 +14,7 @@ use crate::import::ImportRecord;
 use crate::node::FormerDurability;
 use crate::schemas::SchemaRecord;
 use crate::security::SecurityRecord;
+use crate::slack::Slack;
 use crate::tiers::TierRecord;
 use crate::{ConfigResourceKind, Endpoint, NodeFacts, PartitionImage};
 
@@ -182,9 +183,26 @@ pub enum MetadataRecord {
     Tier(TierRecord),
     /// A change of a deleted topic. Needs `safety.version` 1.
     Deletion(DeletionRecord),
+    /// `PartitionState` for a partition that has a slack. Needs `safety.version` 1.
+    SlackPartition {
+        /// The partition.
+        partition: TopicPartition,
+        /// Its state, with the new epochs.
+        state: Box<PartitionImage>,
+        /// The slack.
+        slack: Slack,
+    },
 }
 
 impl MetadataRecord {
+    /// The record that gives a partition this whole state.
+    pub fn partition_state(partition: TopicPartition, mut state: PartitionImage) -> MetadataRecord {
+        match state.slack.take() {
+            Some(slack) => MetadataRecord::SlackPartition { partition, state: Box::new(state), slack: Slack::clone(&slack) },
+            None => MetadataRecord::PartitionState { partition, state: Box::new(state) },
+        }
+    }
+
     /// For how many ordinary records it counts where their number bounds the size of an entry or a message. A schema can have 1 MiB.
     pub fn weight(&self) -> usize {
         /// About the size of an ordinary record.

@@ -40,7 +40,12 @@ pub fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, record: &Met
         MetadataRecord::FenceBroker { id, epoch } => change_broker(image, delta, *id, *epoch, |broker| broker.fenced = true),
         MetadataRecord::LeaveBroker { id, epoch } => change_broker(image, delta, *id, *epoch, |broker| broker.leaving = true),
         MetadataRecord::PartitionState { partition, state } => {
-            change_partition(image, delta, *partition, |known| *known = PartitionImage::clone(state));
+            change_partition(image, delta, *partition, |known| *known = PartitionImage { slack: None, ..(**state).clone() });
+        }
+        MetadataRecord::SlackPartition { partition, state, slack } => {
+            let slack = Some(Arc::new(slack.clone()));
+            change_partition(image, delta, *partition, |known| *known = PartitionImage { slack, ..(**state).clone() });
+            image.has_had_slack = true;
         }
         MetadataRecord::FormerDurability { topic, former } => {
             if image.topic(*topic).is_some() {

@@ -1,6 +1,7 @@
 //! `Faults`: rounds of faults that overlap and then heal. They stay within what the class `durable` survives: between two times at which
 //! the cluster is whole, at most one disk is lost, restored or has errors.
 
+mod late_follower;
 mod rack_loss;
 
 use std::sync::Arc;
@@ -163,8 +164,8 @@ impl Faults {
         if self.shape.has_repair {
             self.begin_repair().await;
         }
-        if self.shape.has_objective {
-            super::slow_followers::slow_down_a_follower(&self.nodes, &mut self.rng).await;
+        if self.shape.has_commit_wait {
+            self.begin_with_late_follower().await;
         }
         let (mut aimed, mut left) = (None, 1 + self.rng.below(6));
         while left > 0 {

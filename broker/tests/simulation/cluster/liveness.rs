@@ -67,5 +67,6 @@ fn has_enough_replicas(nodes: &Nodes, image: &MetadataImage, id: TopicPartition,
     };
     let sound = Vec::from_iter(partition.replicas.iter().copied().filter(is_sound));
     let needed = RackRules::of(image, topic).needed(&sound, partition.min_isr(Promise::of(image, topic).min_insync_replicas));
-    sound.len() >= needed && partition.isr.iter().chain(&*partition.elr).any(is_sound)
+    let members = Vec::from_iter(partition.isr.iter().chain(&*partition.elr).copied().filter(is_sound));
+    sound.len() >= needed && !members.is_empty() && partition.is_complete_among(members)
 }

@@ -13,6 +13,7 @@ mod handover;
 mod health;
 mod invariants;
 mod keys;
+mod late_followers;
 mod ledger;
 mod liveness;
 mod moments;
@@ -39,7 +40,6 @@ mod share_groups;
 mod share_load;
 mod share_starts;
 mod sick_nodes;
-mod slow_followers;
 mod streams;
 mod tier;
 mod transaction_requests;
@@ -114,24 +114,35 @@ pub(crate) fn run_with_share_group(seed: u64, _: Plan) -> Ran {
     run_seed(seed, false, true)
 }
 
-/// A quarter of the seeds have transactions here too.
-pub(crate) fn run_with_objective(seed: u64, _: Plan) -> Ran {
+/// What the seeds with a wait for commits must not lose sight of.
+pub(crate) const COVERAGE_OF_WAITS: &[(&str, u64)] =
+    &[("late followers", 2), (late_followers::SKIPS, 1), (late_followers::TRAPS, 5), (late_followers::COMPARISONS, 10)];
+
+/// Each seed commits without late followers. Some also have transactions, racks, repair, a share group or the balancer.
+pub(crate) fn run_with_commit_wait(seed: u64, _: Plan) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
-    let shape = Shape::new(&mut rng);
-    let shape = if seed % 4 == 3 { shape.with_transactions(&mut rng) } else { shape };
-    run_shape(&simulation, slow_followers::with_objective(shape, &mut rng), rng)
+    let shape = late_followers::with_commit_wait(Shape::new(&mut rng), &mut rng);
+    let shape = match seed % 16 {
+        3 | 7 | 11 => shape.with_transactions(&mut rng),
+        5 | 13 => racks::with_racks(shape, &mut rng),
+        6 | 14 if shape.nodes > 3 => shape.with_repair(),
+        9 => shape.with_share_group(),
+        15 => shard_moves::with_balancer(shape, &mut rng),
+        _ => shape,
+    };
+    run_shape(&simulation, shape, rng)
 }
 
 /// What the seeds with racks must not lose sight of.
 pub(crate) const COVERAGE_OF_RACKS: &[(&str, u64)] = &[(racks::LOSSES, 2), (racks::WENT_ON, 20), (racks::STOPPED, 20)];
 
-/// Each seed has racks, and loses one. Some also have transactions, an objective, repair or the balancer.
+/// Each seed has racks, and loses one. Some also have transactions, a wait for commits, repair or the balancer.
 pub(crate) fn run_with_racks(seed: u64, _: Plan) -> Ran {
     let (simulation, mut rng) = (Simulation::new(seed), Rng::new(seed));
     let shape = Shape::new(&mut rng);
     let shape = match seed % 8 {
         3 => shape.with_transactions(&mut rng),
-        5 => slow_followers::with_objective(shape, &mut rng),
+        5 => late_followers::with_commit_wait(shape, &mut rng),
         6 if shape.nodes > 3 => shape.with_repair(),
         7 if seed % 16 == 7 => shard_moves::with_balancer(shape, &mut rng),
         _ => shape,
@@ -271,9 +282,11 @@ async fn live(nodes: Nodes, shape: Shape, weak: Arc<Load>, mut rng: Rng) {
     let checking = spawn_on(0, health::keep_checking(probe.clone(), shape.calm, rng.next_u64()));
     let _judging = spawn_on(0, sick_nodes::no_sound_node_is_accused(nodes.clone()));
     faults.back_up().await;
+    let pausing = shape.has_commit_wait.then(|| spawn_on(0, late_followers::keep_pausing(nodes.clone(), rng.next_u64())));
     for _ in 0..shape.rounds {
         faults.round().await;
     }
+    drop(pausing);
     if !shape.racks.of_nodes.is_empty() {
         faults.lose_a_rack().await;
     }

@@ -391,6 +391,21 @@ impl Nodes {
         simulation::pause(number(node));
     }
 
+    /// Pauses a node for a moment. Another fault of the node may make that last.
+    pub(super) fn hiccup(&self, node: usize, lasts: Duration) {
+        let nodes = self.clone();
+        let is_sound = move || !nodes.0.machines[node].is_impaired.get();
+        if is_sound() {
+            self.note_fault(node);
+            simulation::pause(number(node));
+            let resuming = async move {
+                clock::sleep(lasts).await;
+                is_sound().then(|| simulation::resume(number(node)));
+            };
+            spawn_on(0, resuming).detach();
+        }
+    }
+
     /// Stops one shard of a node that runs, and lets its other threads go on.
     pub(super) fn stick_shard(&self, node: usize, any: u64) {
         let shards = self.broker(node).expect("it runs").shards().len() as u64;

@@ -55,8 +55,8 @@ const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 5] = [
     (None, Some(OfStorage::DuplicateOfEndedTransaction)),
 ];
 
-/// Searched in seeds that have a latency objective and slow followers.
-const OF_OBJECTIVE: [Bug; 2] = [Bug::EvictedBeforeCommit, Bug::EvictedBelowFloor];
+/// Searched in seeds that commit without late followers.
+const OF_WAITS: [Bug; 6] = [Bug::CommittedBelowFloor, Bug::SlackEndsWithLeaver, Bug::OldAnswerCounts, Bug::LostLogAnswers, Bug::SlackUnannounced, Bug::SlackEndedEarly];
 
 /// Searched in seeds that have the balancer.
 const OF_BALANCER: [(Option<Bug>, Option<OfStorage>); 3] =
@@ -65,7 +65,7 @@ const OF_BALANCER: [(Option<Bug>, Option<OfStorage>); 3] =
 /// Searches the bugs with these names, or all. Prints the first seed that finds each, and what it has seen.
 fn search(names: Option<&str>) {
     let all = OF_BROKER.map(|bug| (Some(bug), None)).into_iter().chain(OF_STORAGE.map(|bug| (None, Some(bug)))).chain(OF_TRANSACTIONS);
-    let all = all.chain(OF_OBJECTIVE.map(|bug| (Some(bug), None))).chain(OF_BALANCER).chain([(Some(Bug::MinRacksIgnored), None)]);
+    let all = all.chain(OF_WAITS.map(|bug| (Some(bug), None))).chain(OF_BALANCER).chain([(Some(Bug::MinRacksIgnored), None)]);
     let name = |of_broker: Option<Bug>, of_storage: Option<OfStorage>| {
         of_broker.map_or_else(|| format!("{:?}", of_storage.unwrap()), |bug| format!("{bug:?}"))
     };
@@ -77,8 +77,8 @@ fn search(names: Option<&str>) {
         let run = |seed, is_planted| {
             PLANTED.set(of_broker.filter(|_| is_planted));
             plant(of_storage.filter(|_| is_planted));
-            if of_broker.is_some_and(|bug| OF_OBJECTIVE.contains(&bug)) {
-                return outcome(super::run_with_objective, seed, Plan::default());
+            if of_broker.is_some_and(|bug| OF_WAITS.contains(&bug)) {
+                return outcome(super::run_with_commit_wait, seed, Plan::default());
             }
             if of_broker == Some(Bug::MinRacksIgnored) {
                 return outcome(super::run_with_racks, seed, Plan::default());

@@ -96,7 +96,8 @@ pub(super) async fn compare(probe: &Probe, outlook: &Outlook, via: usize) {
         let now = newest_image(nodes).and_then(|image| image.partition(id).cloned()).expect("no topic is deleted");
         assert_eq!(open.is_empty(), goes_on, "{topic:?} does not do as {outlook:?} says: {open:?}, {now:?}");
         // `Logs` checks that whoever may be elected has all committed records.
-        let has_complete_replica = now.isr.iter().chain(&*now.elr).any(|id| !outlook.nodes.contains(&id.get()));
+        let left = Vec::from_iter(now.isr.iter().chain(&*now.elr).copied().filter(|id| !outlook.nodes.contains(&id.get())));
+        let has_complete_replica = !left.is_empty() && now.is_complete_among(left);
         assert!(fate.could_lose || has_complete_replica, "{topic:?} was to keep its records by {outlook:?}, but is {now:?}");
         nodes.count(if goes_on { WENT_ON } else { STOPPED });
     };
@@ -168,22 +169,22 @@ fn one_rack_acknowledges_and_shows_nothing_so_the_other_survives_its_loss() {
     finds(Bug::MinRacksIgnored, "one rack has acknowledged", one_rack_acknowledges_nothing);
 }
 
-fn far_follower_stays() {
+fn far_follower_is_awaited() {
     play(&["latency.objective.ms=20"], &[], async |scene| {
         into_racks(&scene).await;
         let [leader, _, far] = scene.replicas;
         scene.nodes.network().delay_node(&address(far), Duration::from_millis(40));
         for offset in 0..100 {
             assert_eq!(scene.produce(leader, ALL, 10).await, Ok(offset));
-            assert_eq!(scene.partition().isr.len(), 3, "the other rack was evicted");
+            assert!(scene.replica(far).unwrap().ack_end.get().get() > offset, "the other rack was left out at offset {offset}");
         }
     });
 }
 
 #[test]
-fn a_slow_follower_stays_if_it_is_the_last_outside_the_leaders_rack() {
-    far_follower_stays();
-    finds(Bug::LastRackEvicted, "the other rack was evicted", far_follower_stays);
+fn a_late_follower_is_awaited_if_it_is_the_last_outside_the_leaders_rack() {
+    far_follower_is_awaited();
+    finds(Bug::LastRackSkipped, "the other rack was left out", far_follower_is_awaited);
 }
 
 #[test]

@@ -40,8 +40,8 @@ pub(super) struct Shape {
     pub(super) has_share_group: bool,
     /// Absent replicas are replaced after a second, and each round of faults begins with that.
     pub(super) has_repair: bool,
-    /// There is a latency objective, and each round of faults begins with a slow follower.
-    pub(super) has_objective: bool,
+    /// Commits leave out late followers, and each round of faults begins with one.
+    pub(super) has_commit_wait: bool,
     /// The balancer has a short window, and partitions also move between shards at random.
     pub(super) has_balancer: bool,
     /// Some shards are busy, and the faults wait until the balancer may act.
@@ -96,7 +96,7 @@ impl Shape {
             transactions: None,
             has_share_group: false,
             has_repair: false,
-            has_objective: false,
+            has_commit_wait: false,
             has_balancer: false,
             is_uneven: false,
             pause: Duration::from_millis(pick(rng, &[60, 150, 150, 400])),

@@ -251,8 +251,6 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
         let damaged = facts.state.partitions.iter().filter(|p| is_damaged(facts, node, p));
         let (damaged, only_copies): (Vec<&Placed>, Vec<&Placed>) = damaged.partition(|p| p.replicas.len() > 1);
         let own = condition(facts, id);
-        let finds_it_slow = |leader: i32| condition(facts, leader).is_some_and(|leader| leader.slow_followers.contains(&id));
-        let evicted: Vec<&Placed> = behind.iter().copied().filter(|p| p.leader.is_some_and(finds_it_slow)).collect();
         let directories = own.map_or(&[][..], |own| &own.directories);
         found.extend(directories.iter().map(|dir| Finding { what: format!("node {id}: {}", dir.what), ..dir.clone() }));
         found.extend(own.and_then(|own| of_tiering(id, own)));
@@ -302,10 +300,6 @@ fn of_nodes(facts: &Facts) -> Vec<Finding> {
             Some(own) if own.has_slow_disk => Symptom::SickNode.finding(
                 format!("the disk of node {id} is too slow for the latency objective, so other replicas lead in its place"),
                 "check the disk and what else uses it; the node leads again by itself when it holds the objective",
-            ),
-            _ if !evicted.is_empty() => Symptom::SickNode.finding(
-                format!("node {id} is too slow for the latency objective, and is kept out of the ISR of {}", some_of(facts, &evicted)),
-                "check its disk, its CPU and its network; it keeps copying, and returns by itself when it holds the objective again",
             ),
             _ if !behind.is_empty() => {
                 let free = own.and_then(|own| own.free_bytes).map(|free| format!(" ({} free)", show_bytes(free)));
@@ -357,6 +351,14 @@ fn notes(facts: &Facts) -> Vec<Finding> {
     }
     for node in state.nodes.iter().filter(|node| !node.fenced) {
         let id = node.id;
+        let finds_it_late = |leader: &i32| condition(facts, *leader).is_some_and(|leader| leader.slow_followers.contains(&id));
+        let leaders = Vec::from_iter(state.nodes.iter().map(|leader| leader.id).filter(finds_it_late));
+        if !leaders.is_empty() {
+            notes.push(Symptom::SickNode.finding(
+                format!("node {id} is often late as a follower of node {}, so batches are committed without it", list(&leaders)),
+                "check its disk, its CPU and its network; no producer waits for it, but those batches have one copy fewer for a moment",
+            ));
+        }
         if node.leaving {
             let has_drained = state.nodes.iter().any(|other| other.drained && !other.leaving);
             let obstacle = if has_drained { "; drained nodes take none of its replicas" } else { "" };
@@ -439,13 +441,11 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_follower_is_named_while_it_is_out_of_the_isr() {
+    fn a_late_follower_is_named_in_a_healthy_cluster() {
         let mut facts = seen(State::sample(&["", "", ""], &[&[1, 2, 3], &[1, 3, 2]]));
         facts.reports.insert(1, Report::Given(Condition { slow_followers: [3].into(), ..Condition::default() }));
-        assert!(judge(&facts).healthy, "all copies count");
-        facts.state.partitions[1].in_sync = vec![1, 2];
-        let what = "node 3 is too slow for the latency objective, and is kept out of the ISR of 1 partition (t:1)";
-        assert_eq!(judge(&facts).problems.iter().map(|finding| &*finding.what).collect::<Vec<_>>(), [what]);
+        let (health, what) = (judge(&facts), "node 3 is often late as a follower of node 1, so batches are committed without it");
+        assert!(health.healthy && health.notes.iter().any(|finding| finding.what == what), "{health:?}");
     }
 
     #[test]

@@ -176,7 +176,7 @@ pub struct Condition {
     pub damaged: BTreeSet<String>,
     /// Number of partitions that it leads and that acknowledge nothing, although enough replicas count as in sync.
     pub stalled: usize,
-    /// The nodes that its leaders find too slow for the latency objective.
+    /// The nodes that its leaders find often late.
     pub slow_followers: BTreeSet<i32>,
     /// It gives up its leads, because its disk is too slow for the latency objective.
     pub has_slow_disk: bool,

@@ -6,7 +6,7 @@ use coreline_text::figures::{list, show_bytes};
 
 use super::samples::NodeSamples;
 
-/// The slow followers, then the nodes that pace their background work.
+/// The late followers, then the nodes that pace their background work.
 pub(super) fn notes(nodes: &[NodeSamples]) -> Vec<String> {
     let all = || nodes.iter().filter_map(|node| Some((node.node, node.objective.as_ref()?)));
     let mut judges: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
@@ -15,7 +15,7 @@ pub(super) fn notes(nodes: &[NodeSamples]) -> Vec<String> {
     }
     let slow = judges.into_iter().map(|(follower, leaders)| {
         format!(
-            "Node {follower} is too slow a follower for the objective, as seen from node {}. It is kept out of the ISRs that can spare it.",
+            "Node {follower} is often late as a follower, as seen from node {}. Batches are committed without it.",
             list(&leaders)
         )
     });
@@ -46,7 +46,7 @@ mod tests {
         let samples = Samples { nodes: [(1, Some(at_ease)), (2, Some(pressed)), (3, None)].map(node).into(), missing: Vec::new() };
         let report = analyze(&samples, Api::Produce);
         assert_eq!((report.objective_us, report.notes.len()), (Some(5_000), 2));
-        assert!(report.notes[0].starts_with("Node 3 is too slow a follower for the objective, as seen from node 1,2."));
+        assert!(report.notes[0].starts_with("Node 3 is often late as a follower, as seen from node 1,2."));
         assert!(report.notes[1].starts_with("Node 2 has missed") && report.notes[1].contains("the cause is elsewhere"));
         let of_fetch = analyze(&samples, Api::Fetch);
         assert_eq!((of_fetch.objective_us, of_fetch.notes.len()), (None, 0));

@@ -152,13 +152,13 @@ pub struct NodeSamples {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeObjective {
-    /// The p99 of Produce that it tries to hold.
+    /// The p99 of Produce that it tries to hold; 0 for none.
     pub objective_us: u64,
     /// Bytes per second that its background work may use; `None` while nothing is paced.
     pub budget_bytes_per_s: Option<u64>,
     /// It has missed the objective with background work at its floors, and now paces by the learned p99.
     pub is_out_of_reach: bool,
-    /// The nodes that its leaders find too slow.
+    /// The nodes that its leaders find often late.
     pub slow_followers: BTreeSet<i32>,
 }
 

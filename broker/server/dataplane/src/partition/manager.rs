@@ -46,8 +46,8 @@ pub trait Replicator<D: Disk> {
     fn assigned(&self, partition: &Partition<D>);
     /// A leader has appended records.
     fn appended(&self, partition: &Partition<D>);
-    /// The acknowledgement of those records waits for the followers.
-    fn awaits_followers(&self, partition: &Partition<D>, is_of_client: bool);
+    /// The settings of a partition have changed.
+    fn reconfigured(&self, partition: &Partition<D>);
     /// All partitions match a new image.
     fn published(&self, delta: &MetadataDelta);
     /// A log has come from another shard. It may be one that this node has to give up.
@@ -318,7 +318,8 @@ impl<D: Disk> PartitionManager<D> {
             }
             if let Ok(partition) = self.get(id) {
                 // A node that joins the ISR may be new, or have another rack.
-                let is_current = delta.configs_changed.is_empty() && !delta.features_changed && partition.config().racks.min() == 1;
+                let has_racks = partition.config().racks.min() > 1 || partition.config().commit.is_some();
+                let is_current = delta.configs_changed.is_empty() && !delta.features_changed && !has_racks;
                 let config = if is_current { partition.config() } else { configs.of(id.topic, &partition.topic) };
                 self.change(&partition, changed, config);
                 pace.steps(STEPS_OF_A_SETTING).await;
@@ -403,6 +404,7 @@ impl<D: Disk> PartitionManager<D> {
             let config = configs.of(partition.id.topic, &partition.topic);
             if partition.config() != config {
                 partition.set_config(config);
+                self.replicator().inspect(|replicator| replicator.reconfigured(&partition));
             }
             pace.steps(STEPS_OF_A_SETTING).await;
         }

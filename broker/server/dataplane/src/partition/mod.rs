@@ -57,11 +57,13 @@ use crate::error::storage_error_code;
 use crate::metadata::deleted::{Past, former_name};
 use crate::metadata::image::is_coordinator_topic;
 use crate::metadata::racks::RackRules;
+use crate::metadata::slack::CommitRule;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::purgatory::Watermark;
 use crate::runtime::task_queue::{self, Queue, Task};
 use crate::runtime::{busy, clock};
 use crate::time;
+use election::comparison::Comparison;
 use election::succession::Trust;
 use lifecycle::closed::Closed;
 use replica::changes::{Changes, Number};
@@ -80,6 +82,8 @@ pub struct PartitionConfig {
     pub min_insync_replicas: i32,
     /// `min.insync.racks`, with the racks of the nodes. It must come from the same image as the ISR.
     pub(crate) racks: RackRules,
+    /// Set if a batch may be committed without a late follower. Its racks must come from that image too.
+    pub(crate) commit: Option<CommitRule>,
     /// `compression.type`: the codec of stored batches, or `None` to keep the producer's codec.
     pub compression: Option<Compression>,
     /// `compression.*.level` of that codec, `None` for its default.
@@ -146,6 +150,8 @@ impl PartitionConfig {
             schemas: append::schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
             racks: RackRules::of(image, topic),
+            // An import gives up its source for the copy, and a deleted topic may rest before a slack can end.
+            commit: CommitRule::of(image, topic).filter(|_| closed.is_none()),
             evicts_slow_followers: settings.replica_slow_eviction_enable,
             compression,
             record_bytes_max: settings.max_decompressed_message_bytes,
@@ -187,7 +193,7 @@ pub struct Partition<D: Disk> {
     pub topic: Arc<str>,
     /// Its log.
     pub log: Log<D>,
-    /// All in-sync replicas have the records below this offset. Consumers can read them, and acks=all waits for this offset.
+    /// The records below this offset are committed. Consumers can read them, and acks=all waits for this offset.
     pub high_watermark: Watermark,
     /// Records below this offset satisfy the topic's durability class on this node (flushed, unless the topic requires less). acks=1 waits
     /// for this offset.
@@ -199,6 +205,8 @@ pub struct Partition<D: Disk> {
     notes: RefCell<transaction::Notes>,
     /// The next round of `replication/isr_keeper.rs` looks at it.
     pub is_watched: Cell<bool>,
+    /// The time for which `replication/commit_waits.rs` lists it; `u64::MAX` for none.
+    pub(crate) due_us: Cell<u64>,
     /// Bytes that it has appended as a leader with followers.
     appended_bytes: Cell<u64>,
     /// Its bytes and requests, for the balancer.
@@ -208,6 +216,8 @@ pub struct Partition<D: Disk> {
     broker: BrokerId,
     role: RefCell<Role>,
     trust: RefCell<Trust>,
+    /// Set while it is elected and the slack says that it may lack committed records.
+    comparison: RefCell<Option<Box<Comparison>>>,
     /// When this replica learnt of the present leader epoch, if the leader was alone in the ISR then.
     lone_election_us: Cell<Option<u64>>,
     absence: Cell<replica::follower::Absence>,
@@ -221,8 +231,6 @@ pub struct Partition<D: Disk> {
     follower_wait: Cell<replica::follower_wait::FollowerWait>,
     /// Set from the first record whose wait for its readers no Produce request shows.
     unreadable: RefCell<Option<Box<read::read_delay::Unreadable>>>,
-    /// Set from the first append that is timed against a latency objective. It outlasts leader epochs.
-    timing: RefCell<Option<Box<isr::eviction::Timing>>>,
     /// On the leader one for each subscribed follower, on a follower its own.
     watchers: RefCell<Vec<Watcher>>,
     tiered: tier::TierState,
@@ -262,12 +270,14 @@ impl<D: Disk> Partition<D> {
             stable: Watermark::new(Offset::ZERO),
             notes: RefCell::default(),
             is_watched: Cell::new(false),
+            due_us: Cell::new(u64::MAX),
             appended_bytes: Cell::new(0),
             work: Cell::new(0),
             placed_at: Cell::new(None),
             broker,
             role: RefCell::new(Role::follower(LeaderEpoch::NONE)),
             trust: RefCell::new(Trust::at_opening(image, broker, is_proven)),
+            comparison: RefCell::default(),
             lone_election_us: Cell::new(None),
             absence: Cell::default(),
             only_copy: replica::only_copy::Keeping::default(),
@@ -277,7 +287,6 @@ impl<D: Disk> Partition<D> {
             lost_leads: Cell::default(),
             follower_wait: Cell::default(),
             unreadable: RefCell::default(),
-            timing: RefCell::default(),
             watchers: RefCell::default(),
             tiered,
             repairing: Cell::new(false),
@@ -314,10 +323,14 @@ impl<D: Disk> Partition<D> {
         // A node that is elected during a repair leads when that has ended.
         if !(self.repairing.get() && assigned.leader == self.broker) {
             let awaits_reset = !led && assigned.leader == self.broker && self.is_behind_tier();
-            match self.update_trust(&assigned, &role) || awaits_reset {
+            let compares = self.update_comparison(&assigned);
+            match self.update_trust(&assigned, &role) || compares || awaits_reset {
                 true => role.stand_by(assigned.leader_epoch),
                 false => role.apply(self.broker, &assigned, min_isr, self.log.position(), high_watermark, time::monotonic_us()),
             }
+        }
+        if let Some(leader) = role.leader_mut() {
+            leader.want_slack(self.config.borrow().commit.as_ref(), self.slack_with(&assigned.isr));
         }
         self.log.set_has_tier(self.has_tier());
         // Followers hold them too, because any of them may be the leader when the absent replica returns.
@@ -354,7 +367,6 @@ impl<D: Disk> Partition<D> {
         if self.repairing.get() {
             return;
         }
-        self.settle_lateness();
         self.ack_end.advance(end);
         self.move_high_watermark();
         if matches!(*self.role.borrow(), Role::Follower(_)) {

@@ -65,7 +65,7 @@ impl LeaderState {
             assert!(subscriber.is_none_or(|who| who.replica == *id), "node {id} has the subscription of another: {self:?}");
         }
         match &self.proposal {
-            None => assert!(self.shrinking_since_us.is_none() && !self.is_evicting, "the ISR shrinks without a request: {self:?}"),
+            None => assert!(self.shrinking_since_us.is_none(), "the ISR shrinks without a request: {self:?}"),
             Some(isr) => {
                 let has_leader = isr.iter().any(|(id, _)| *id == self.id);
                 assert!(has_leader && are_distinct(isr, |(id, _)| *id), "the requested ISR is invalid: {self:?}");

@@ -197,14 +197,14 @@ impl Objective {
         self.node.slow_followers.lock().unwrap_or_else(PoisonError::into_inner).values().flatten().copied().collect()
     }
 
-    /// The state of the whole node; `None` without an objective.
+    /// The state of the whole node; `None` without an objective and without a late follower.
     pub fn describe(&self, now_us: u64) -> Option<samples::NodeObjective> {
-        let budget_bytes_per_s = self.budget().bytes_per_s(now_us);
+        let (budget_bytes_per_s, slow_followers) = (self.budget().bytes_per_s(now_us), self.slow_followers());
         Some(samples::NodeObjective {
-            objective_us: self.us()?,
+            objective_us: self.us().or((!slow_followers.is_empty()).then_some(0))?,
             budget_bytes_per_s,
             is_out_of_reach: budget_bytes_per_s.is_some() && self.node.is_out_of_reach.load(Relaxed),
-            slow_followers: self.slow_followers(),
+            slow_followers,
         })
     }
 

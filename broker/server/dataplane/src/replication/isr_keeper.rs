@@ -1,8 +1,8 @@
 //! `IsrKeeper`: asks the controller for the ISR changes that `partition/isr/mod.rs` proposes, with one request of a shard at a time.
 //!
 //! Replicas that are ready to join are handled at once. Lag is found by a round over the partitions that are not at rest, which also
-//! repeats open requests. The result is never taken from the answer, only from the published metadata. Evictions of slow followers
-//! (`slow.rs`) take the same way, in a request of their own so that the controller can check their floor.
+//! repeats open requests. The result is never taken from the answer, only from the published metadata. Changes of the slack
+//! (`partition/replica/majority.rs`) take the same way, in a request of their own.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -14,8 +14,8 @@ use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
 
 use super::Replicas;
+use super::late_followers::LateFollowers;
 use crate::controller::{ControllerRequest, ControllerResponse, IsrChange};
-use crate::metrics::Counter;
 use crate::partition::Partition;
 use crate::partition::election::doubt::Surroundings;
 use crate::partition::isr::{LagLimit, Registration};
@@ -73,7 +73,7 @@ impl IsrKeeper {
 pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
     let (keeper, mut pace) = (&replicas.keeper, Pace::new());
     let lag_max = Duration::from_millis(replicas.shard.config.replica_lag_time_max_ms.unsigned_abs());
-    let (mut round_at, mut logged) = (time::now(), Vec::new());
+    let (mut round_at, mut logged, mut late) = (time::now(), Vec::new(), LateFollowers::default());
     loop {
         let has_work = || keeper.wants_round.get() || !keeper.candidates.borrow().is_empty();
         clock::within(round_at.saturating_duration_since(time::now()), keeper.task.wait_until(has_work)).await;
@@ -88,25 +88,27 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
             true => replicas.partitions.all(),
             false => ids.into_iter().filter_map(|id| replicas.partitions.get(id).ok()).collect(),
         };
-        let (mut changes, mut evictions, mut lagging) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut changes, mut slacks, mut lagging) = (Vec::new(), Vec::new(), BTreeSet::new());
         for partition in partitions {
             pace.step().await;
             if partition.is_in_doubt() {
                 keeper.watch(&partition);
                 changes.extend(hand_over(&replicas, &partition));
             }
+            late.gather(&replicas.shard, &partition);
             let change = propose(&replicas, &partition, lag_max);
             if partition.as_leader(|leader| leader.is_at_rest(partition.log.log_end_offset())) == Some(false) {
                 keeper.watch(&partition);
             }
             let Some(change) = change else { continue };
-            if partition.as_leader(LeaderState::is_evicting) == Some(true) {
-                evictions.push(change);
+            if let Some(slack) = partition.as_leader(LeaderState::proposed_slack).flatten() {
+                slacks.push((change, slack));
                 continue;
             }
             lagging.extend(partition.isr().iter().copied().filter(|id| change.isr.iter().all(|(member, _)| member != id)));
             changes.push(change);
         }
+        late.judge(&replicas.shard);
         changes.sort_unstable_by_key(|change| change.partition);
         // A request is repeated for as long as there is no controller, and logged once.
         if !lagging.is_empty() && changes != logged {
@@ -118,8 +120,9 @@ pub(super) async fn run<D: Disk>(replicas: Rc<Replicas<D>>) {
                 clock::sleep(RETRY_AFTER).await;
             }
         }
-        for some in evictions.chunks(CHANGES_MAX) {
-            if !submit_evictions(&replicas, some.to_vec()).await {
+        for some in slacks.chunks(CHANGES_MAX) {
+            let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
+            if !is_accepted(&replicas, ControllerRequest::AlterSlacks { broker, broker_epoch, changes: some.to_vec() }).await {
                 clock::sleep(RETRY_AFTER).await;
             }
         }
@@ -135,13 +138,15 @@ fn hand_over<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>) -> Optio
     let (image, disks) = (replicas.partitions.image(), replicas.disks.borrow());
     // After a clean election the controller would take the lead back from a disk that is full or hangs.
     let is_clean = image.partition(partition.id).is_some_and(|known| known.unclean_epoch != known.leader_epoch);
-    let is_unfit = |id| {
-        disks.damaged.contains(&(id, partition.id)) || disks.is_offline(id, partition.id) || is_clean && disks.refuses(id, partition.id)
-    };
+    let is_unwanted = |id| disks.damaged.contains(&(id, partition.id)) || is_clean && disks.refuses(id, partition.id);
+    // With a slack, such a replica may be the only one with all committed records.
+    let is_unfit = |id| disks.is_offline(id, partition.id) || is_unwanted(id) && !partition.is_comparing();
     let able = |id| image.broker(id).filter(|node| node.is_active() && !is_unfit(id)).map(|node| node.epoch);
     let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us: patience_us(replicas) })?;
-    if partition.should_log_error() {
-        let (node, log_end) = (change.isr[0].0, partition.log.log_end_offset());
+    let (node, log_end) = (change.isr[0].0, partition.log.log_end_offset());
+    if partition.is_comparing() {
+        tracing::debug!(partition = %partition.id, topic = %partition.topic, %log_end, %node, "comparing logs: asking for a leader");
+    } else if partition.should_log_error() {
         tracing::warn!(partition = %partition.id, topic = %partition.topic, %log_end, "node {node} has more records: handing leadership to it");
     }
     Some(change)
@@ -152,60 +157,41 @@ fn propose<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>, lag_max: D
     let (image, disks, isr) = (replicas.partitions.image(), replicas.disks.borrow(), partition.isr());
     let needed = if partition.uses_reserve() { min_isr } else { 1 };
     let is_barred = |id: BrokerId| disks.stays_out((id, partition.id), &isr, needed) || disks.damaged.contains(&(id, partition.id));
-    let stance = replicas.slow.stance(partition, &image, &disks);
     let set_aside = replicas.set_aside.borrow();
     let is_spared =
         || image.partition(partition.id).is_some_and(|known| image.can_spare(&disks, (partition.id, known), min_isr, &set_aside));
     let registration = |id: BrokerId| {
         let stays_aside = set_aside.contains(&id) && is_spared();
-        let may_join = !is_barred(id) && !stance.kept_out.contains(&id) && !stays_aside;
+        let may_join = !is_barred(id) && !stays_aside;
         image.broker(id).map(|broker| Registration { epoch: broker.epoch, may_join: may_join && broker.is_active() })
     };
     let limit = LagLimit { now_us: monotonic_us(), max_us: u64::try_from(lag_max.as_micros()).unwrap_or(u64::MAX) };
     let change = partition.lead(|leader| {
-        leader.recall(&stance.recalled, limit.now_us, registration);
         let usual = leader.isr_change(partition.id, partition.log.log_end_offset(), limit, registration);
-        usual.or_else(|| leader.evict(partition.id, &stance.evicted, registration))
-    })?;
-    if change.is_none() && partition.as_leader(LeaderState::has_recalled) != Some(true) {
-        return None;
-    }
+        usual.or_else(|| leader.slack_change(partition.id, limit.now_us, registration, |isr| partition.slack_with(isr)))
+    })??;
     // A replica that counts from now on must not wait among those that catch up.
     partition.tell_watchers();
-    change
+    Some(change)
 }
 
 /// True if the controller has accepted all changes.
 pub(super) async fn submit<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
     let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
-    let count = changes.len();
-    count_accepted(replicas, ControllerRequest::AlterPartitions { broker, broker_epoch, changes }).await == count
+    is_accepted(replicas, ControllerRequest::AlterPartitions { broker, broker_epoch, changes }).await
 }
 
-/// The same for followers that are only slow.
-async fn submit_evictions<D: Disk>(replicas: &Replicas<D>, changes: Vec<IsrChange>) -> bool {
-    // A request that was open when the feature level fell must still be settled, and the controller now refuses every eviction.
-    if !replicas.partitions.image().has_balance() {
-        return submit(replicas, changes).await;
-    }
-    let (broker, broker_epoch) = (replicas.shard.node_id(), replicas.peers.identity().get().broker_epoch);
-    let count = changes.len();
-    let accepted = count_accepted(replicas, ControllerRequest::EvictFollowers { broker, broker_epoch, changes }).await;
-    replicas.shard.metrics.add(Counter::SlowEvictions, accepted as u64);
-    accepted == count
-}
-
-async fn count_accepted<D: Disk>(replicas: &Replicas<D>, request: ControllerRequest) -> usize {
+async fn is_accepted<D: Disk>(replicas: &Replicas<D>, request: ControllerRequest) -> bool {
     match clock::within(ANSWER_WITHIN, replicas.shard.controller.submit(request)).await {
         Some(Ok(ControllerResponse::AlterPartitions(results))) => {
             if let Some(Err(refusal)) = results.iter().find(|result| result.is_err()) {
                 tracing::debug!(?refusal, "the controller refused a change of an ISR");
             }
-            results.iter().flatten().count()
+            results.iter().all(Result::is_ok)
         }
         other => {
             tracing::debug!(answer = ?other, "no answer to a change of an ISR");
-            0
+            false
         }
     }
 }

@@ -5,8 +5,9 @@
 //!  fetcher (fetcher_state)  -- Fetch: what changed -->  session (session_state) --> partition/leader.rs: high watermark
 //!     |                     <-- records, offsets -----                          --> isr_keeper --> controller
 //!  repairs: truncation, log start                       window, pace, throttles: how fast records are sent
-//!  append_probe: how long its appends take              slow (slow_state): followers that miss the latency objective
+//!  append_probe: how long its appends take              commit_waits: batches that have waited for a late follower
 //!  damage, disks: replicas that cannot be read or written
+//!                                                       late_followers: nodes that commits often leave out
 //!                                                       slow_disk: a leader whose own disk misses the latency objective
 //!  takeover: leaders that cannot be reached             handovers: planned changes of leader
 //!  shard_moves: replicas that go to another shard       places: whether offsets and epochs have arrived unchanged
@@ -17,6 +18,7 @@
 //! catch up, so that those in sync never wait behind old records.
 
 mod append_probe;
+mod commit_waits;
 mod comparisons;
 mod damage;
 mod disks;
@@ -27,6 +29,7 @@ pub mod fuzz;
 mod handovers;
 mod isr_keeper;
 mod late;
+mod late_followers;
 mod messages;
 mod pace;
 mod places;
@@ -35,7 +38,6 @@ mod session;
 mod session_state;
 mod shard_moves;
 mod silence;
-mod slow;
 mod slow_disk;
 mod slow_state;
 mod takeover;
@@ -50,7 +52,7 @@ use std::time::Duration;
 use coreline_storage::io::Disk;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::BrokerId;
-use futures_lite::future::{or, zip};
+use futures_lite::future::or;
 use futures_util::future::LocalBoxFuture;
 use hashbrown::HashMap;
 
@@ -67,12 +69,12 @@ use crate::runtime::{ShardId, clock};
 use crate::shard::Shard;
 use crate::time;
 use append_probe::AppendProbe;
+use commit_waits::CommitWaits;
 use fetcher::LeaderShard;
 use fetcher_state::FetcherState;
 use handovers::Handovers;
 use isr_keeper::IsrKeeper;
 use repairs::Repairs;
-use slow::SlowFollowers;
 use slow_disk::DiskProbe;
 use throttles::Throttles;
 
@@ -84,7 +86,7 @@ const HELD_POLL: Duration = Duration::from_millis(1);
 /// The replication of one shard.
 pub struct Replication {
     replicas: Rc<dyn Running>,
-    keeping: [Task<()>; 7],
+    keeping: [Task<()>; 8],
     /// They change logs, and are never cancelled.
     changing: [Task<()>; 4],
 }
@@ -103,7 +105,7 @@ impl Replication {
             set_aside: RefCell::new(partitions.image().set_aside()),
             keeper: IsrKeeper::default(),
             handovers: Handovers::default(),
-            slow: SlowFollowers::default(),
+            commit_waits: CommitWaits::default(),
             disk_probe: DiskProbe::default(),
             probe: RefCell::default(),
             repairs: Repairs::new(),
@@ -113,7 +115,7 @@ impl Replication {
             stopped: Watermark::new(0),
         });
         replicas.set_rates();
-        replicas.slow.follow(&partitions.image());
+        replicas.disk_probe.follow(&partitions.image());
         partitions.give_up_damaged();
         partitions.replicate_with(Rc::downgrade(&replicas) as _);
         let mut all = partitions.all();
@@ -127,17 +129,17 @@ impl Replication {
             }
         };
         replicas.peers.on_accept(Purpose::Replica, Rc::new(serve));
-        let keeping_isr = zip(isr_keeper::run(Rc::clone(&replicas)), slow::run(Rc::clone(&replicas)));
         Replication {
             keeping: [
-                task_queue::spawn(Queue::Background, "isr", async { _ = keeping_isr.await }),
+                task_queue::spawn(Queue::Background, "isr", isr_keeper::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "replica_damage", damage::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "replica_repair", repairs::review_tails(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", takeover::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", slow_disk::run(Rc::clone(&replicas))),
                 task_queue::spawn(Queue::Background, "isr", late::run(Rc::clone(&replicas))),
-                // Producers wait for it.
+                // Producers wait for these.
                 task_queue::spawn(Queue::Produce, "isr", handovers::run(Rc::clone(&replicas))),
+                task_queue::spawn(Queue::Produce, "isr", commit_waits::run(Rc::clone(&replicas))),
             ],
             changing: [
                 task_queue::spawn(Queue::Background, "replica_repair", repairs::run(Rc::clone(&replicas))),
@@ -199,7 +201,7 @@ struct Replicas<D: Disk> {
     set_aside: RefCell<Vec<BrokerId>>,
     keeper: IsrKeeper,
     handovers: Handovers,
-    slow: SlowFollowers,
+    commit_waits: CommitWaits,
     disk_probe: DiskProbe,
     probe: RefCell<AppendProbe>,
     repairs: Repairs<D>,
@@ -246,15 +248,15 @@ impl<D: Disk> Replicas<D> {
         }
     }
 
-    /// True for a follower that may be outside the ISR only because it is slow or sick. It keeps copying without a pace, and is timed.
+    /// True for a follower that may be outside the ISR only because it is sick. It keeps copying without a pace, and is timed.
     fn is_kept_out(&self, partition: &Partition<D>, follower: BrokerId) -> bool {
-        (self.slow.is_slow(follower) || self.set_aside.borrow().contains(&follower)) && partition.may_evict()
+        self.set_aside.borrow().contains(&follower) && partition.has_spare_replica()
     }
 
     fn set_rates(&self) {
         let settings = self.shard.config.effective(&self.partitions.image());
         self.throttles.set_rates(&settings);
-        self.slow.set_return_ms(settings.replica_slow_return_ms);
+        self.disk_probe.return_us.set(settings.replica_slow_return_ms.unsigned_abs() * 1_000);
     }
 
     fn leader_shard(&self, partition: &Partition<D>, node: BrokerId) -> Option<LeaderShard> {
@@ -299,22 +301,24 @@ impl<D: Disk> Replicator<D> for Replicas<D> {
             None => self.look_for_candidate(partition),
         }
         self.handovers.look_at(partition);
+        self.commit_waits.watch(partition);
     }
 
     fn appended(&self, partition: &Partition<D>) {
         self.keeper.watch(partition);
-        if self.slow.limits().objective_us.is_some() {
-            self.disk_probe.appended(partition);
-        }
+        self.commit_waits.watch(partition);
+        self.disk_probe.appended(partition);
     }
 
-    fn awaits_followers(&self, partition: &Partition<D>, is_of_client: bool) {
-        self.slow.time(partition, is_of_client);
+    fn reconfigured(&self, partition: &Partition<D>) {
+        if partition.as_leader(|leader| leader.due_slack().is_some()) == Some(true) {
+            self.keeper.look_at(partition.id);
+        }
+        self.commit_waits.watch(partition);
     }
 
     fn published(&self, delta: &MetadataDelta) {
-        self.slow.follow(&self.partitions.image());
-        self.disk_probe.look_again();
+        self.disk_probe.follow(&self.partitions.image());
         if delta.configs_changed.iter().any(|resource| resource.kind == ConfigResourceKind::Broker) {
             self.set_rates();
         }

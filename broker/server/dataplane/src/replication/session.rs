@@ -89,11 +89,15 @@ async fn take_fetches<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
 fn take_change<D: Disk>(leader: &Replicas<D>, state: &mut SessionState, change: Change, histories: &Histories) -> Result<(), String> {
     if let Change::Subscribe { number, partition, epoch, position } = change
         && let Ok(replica) = leader.partitions.get(partition)
-        && replica.is_outdone_by(state.who(number), epoch, position, histories.get(&number))
     {
-        leader.keeper.look_at(partition);
-        let start = replica.start_owed_by(state.who(number).replica);
-        return state.put_off(number, position.end, start);
+        let who = state.who(number);
+        if replica.compare_with(who, epoch, position, &leader.partitions.image()) {
+            leader.keeper.look_at(partition);
+        }
+        if replica.is_outdone_by(who, epoch, position, histories.get(&number)) {
+            leader.keeper.look_at(partition);
+            return state.put_off(number, position.end, replica.start_owed_by(who.replica));
+        }
     }
     state.change(change, leader)
 }
@@ -274,10 +278,11 @@ impl<D: Disk> LedPartitions for Replicas<D> {
 }
 
 impl<D: Disk> Replicas<D> {
-    /// Lets the ISR keeper look at a partition in its next round, or at once if one of its replicas is ready to join.
+    /// Lets the ISR keeper look at a partition in its next round, or at once if a replica is ready to join or the slack has to change.
     pub(super) fn look_for_candidate(&self, partition: &Partition<D>) {
         self.keeper.watch(partition);
-        if partition.as_leader(LeaderState::has_candidate).unwrap_or_else(|| partition.is_in_doubt()) {
+        let has_change = |leader: &LeaderState| leader.has_candidate() || leader.due_slack().is_some();
+        if partition.as_leader(has_change).unwrap_or_else(|| partition.is_in_doubt()) {
             self.keeper.look_at(partition.id);
         }
     }

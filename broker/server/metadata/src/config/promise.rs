@@ -7,13 +7,13 @@ use coreline_storage::config::DurabilityClass;
 
 use super::{Value, balance, durability, registry};
 use crate::partition::MIN_ISR_BY_REPLICAS;
-use crate::{MetadataImage, objective, racks};
+use crate::{MetadataImage, objective, racks, slack};
 
 /// Name of the setting, for topics and brokers.
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 
 /// The broker settings that no single node of a cluster can have.
-pub const CLUSTER_WIDE_KEYS: [&str; 12] = [
+pub const CLUSTER_WIDE_KEYS: [&str; 13] = [
     MIN_ISR_KEY,
     racks::MIN_RACKS_KEY,
     racks::LEADER_RACKS_KEY,
@@ -26,6 +26,7 @@ pub const CLUSTER_WIDE_KEYS: [&str; 12] = [
     balance::WINDOW_KEY,
     objective::OBJECTIVE_KEY,
     objective::RETURN_KEY,
+    slack::COMMIT_WAIT_KEY,
 ];
 
 /// What a topic of a cluster promises.
@@ -39,14 +40,18 @@ pub struct Promise {
     pub unclean_leader_election_enable: bool,
 }
 
+impl MetadataImage {
+    /// A topic's own value of a setting, or else the cluster-wide one.
+    pub(crate) fn topic_value(&self, topic: &str, name: &str) -> Option<Value> {
+        let key = registry::topic_key(name)?;
+        self.topic_config(topic).and_then(|own| key.parse(own.get(name)?).ok()).or_else(|| self.cluster_value(key.synonym()?))
+    }
+}
+
 impl Promise {
     /// The promise of the topic with this name.
     pub fn of(image: &MetadataImage, topic: &str) -> Promise {
-        let own = image.topic_config(topic);
-        let value = |name: &str| {
-            let key = registry::topic_key(name)?;
-            own.and_then(|own| key.parse(own.get(name)?).ok()).or_else(|| image.cluster_value(key.synonym()?))
-        };
+        let value = |name: &str| image.topic_value(topic, name);
         let number = |name: &str| if let Some(Value::Int(number)) = value(name) { Some(number) } else { None };
         let class = value(durability::KEY).and_then(|class| class.text()).unwrap_or_default();
         Promise {

@@ -154,7 +154,10 @@ settings! {
         remote_log_delete_on_disable: bool = "remote.log.delete.on.disable" => Spec::new("false").dynamic();
         /// Upload the topic's records to `remote.log.storage.url`, so that the nodes need to keep only the newest.
         remote_storage_enable: bool = "remote.storage.enable" => Spec::new("false").dynamic();
-        /// Let a follower that makes producers miss `latency.objective.ms` leave the ISR early. Coreline's own.
+        /// How long a batch waits for all replicas in sync before a majority suffices; -1 for ever. Coreline's own.
+        replica_commit_wait_ms: Option<i64> = "replica.commit.wait.ms" =>
+            Spec::unset().range(-1, 60_000).unit(Unit::Ms).dynamic().synonym("replica.commit.wait.ms").only_when_set();
+        /// With `false`, every batch waits for all replicas in sync, and a sick node stays in the ISR. Coreline's own.
         replica_slow_eviction_enable: bool = "replica.slow.eviction.enable" => Spec::new("true").dynamic().only_when_set();
         /// Size of a partition's log above which its oldest segments are deleted; -1 no limit.
         retention_bytes: i64 = "retention.bytes" =>

@@ -10,6 +10,7 @@ use coreline_storage::io::SimDisk;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::super::DURABLE;
+use super::super::late_followers::{COMPARISONS, SKIPS};
 use super::super::moments::Moment;
 use super::super::nodes::{Nodes, number};
 
@@ -23,8 +24,6 @@ pub(super) struct Look {
     epoch: LeaderEpoch,
     /// On the leader: the size of its ISR, and whether that is below the minimum.
     led: Option<(usize, bool)>,
-    /// While the leader asks for the eviction of a slow follower: the replicas that would stay, and min ISR.
-    eviction: Option<(usize, usize)>,
 }
 
 impl Look {
@@ -32,8 +31,7 @@ impl Look {
         let (log, epoch) = (&partition.log, partition.leader_epoch());
         let led = partition.as_leader(|leader| (leader.in_sync_count(), leader.in_sync_count() < leader.min_isr()));
         let (start, settled, end) = (log.log_start_offset(), log.ack_end_offset(), log.log_end_offset());
-        let eviction = partition.as_leader(|leader| Some((leader.size_after_eviction()?, leader.min_isr()))).flatten();
-        Look { start, high_watermark: partition.high_watermark.get(), settled, end, epoch, led, eviction }
+        Look { start, high_watermark: partition.high_watermark.get(), settled, end, epoch, led }
     }
 }
 
@@ -74,7 +72,9 @@ impl Logs {
         Logs { name, newest: newest.clone(), leaders, led_ends, committed: Offset::ZERO, epochs, settled, rewound, last, stored }
     }
 
-    pub(super) fn metadata_changed(&mut self, newest: &PartitionImage) {
+    pub(super) fn metadata_changed(&mut self, nodes: &Nodes, newest: &PartitionImage) {
+        let is_elected = newest.leader != self.newest.leader && newest.may_lack(newest.leader);
+        nodes.add(COMPARISONS, (is_elected && self.lacks_records(newest.leader)).into());
         if newest.unclean_epoch != self.newest.unclean_epoch {
             self.committed = Offset::ZERO;
         }
@@ -105,13 +105,18 @@ impl Logs {
             assert_eq!(*self.leaders.entry(look.epoch).or_insert(id), id, "{name}: two leaders in epoch {}", look.epoch);
             self.led_ends.entry(look.epoch).and_modify(|end| *end = look.end.max(*end)).or_insert(look.end);
             match leading {
-                None => note(nodes, Moment::Elected, node, "elections of partitions"),
+                None => {
+                    let is_current = look.epoch == self.newest.leader_epoch && self.newest.slack.is_some() && !self.rewound.contains(&id);
+                    assert!(!is_current || look.end >= self.committed, "{name}: node {id} leads without {}: {look:?}", self.committed);
+                    note(nodes, Moment::Elected, node, "elections of partitions");
+                }
                 Some(before) => {
                     assert!(before.high_watermark <= look.high_watermark, "{name}: the high watermark falls: {before:?}, then {look:?}");
                     let stands = is_below_min && before.led == look.led;
                     assert!(!stands || before.high_watermark == look.high_watermark, "{name}: the high watermark moves below min ISR");
                     if before.high_watermark < look.high_watermark {
                         self.check_racks(nodes, &partition.topic, look.high_watermark);
+                        self.check_majority(nodes, partition, look.high_watermark);
                     }
                     if before.led.is_some_and(|(was, _)| was != in_sync) {
                         note(nodes, Moment::IsrChanged, node, "changes of an ISR");
@@ -122,11 +127,6 @@ impl Logs {
             if look.epoch >= self.newest.unclean_epoch && !(is_below_min && self.newest.unclean_epoch != LeaderEpoch::NONE) {
                 self.committed = self.committed.max(look.high_watermark);
             }
-        }
-        if let Some((staying, min_isr)) = look.eviction.filter(|_| before.is_none_or(|before| before.eviction.is_none())) {
-            nodes.count("evictions");
-            let (replicas, has_two) = (partition.replica_count(), staying >= 2);
-            assert!(has_two && staying >= min_isr && 2 * staying > replicas, "{name}: an eviction leaves {staying} of {replicas} replicas");
         }
         if before.is_some_and(|before| look.end < before.end) && self.newest.replicas.contains(&id) {
             note(nodes, Moment::Truncated, node, "truncations");
@@ -163,12 +163,27 @@ impl Logs {
         );
     }
 
-    /// Every member of the ISR and the ELR has settled everything below the high watermark, even one that is down.
-    fn check_eligible(&self) {
-        for id in self.newest.isr.iter().chain(&*self.newest.elr) {
-            let (Logs { name, committed, newest, .. }, end) = (self, self.settled.get(id).copied().unwrap_or(Offset::ZERO));
-            assert!(end >= *committed, "{name}: node {id} may be elected, but has {end} of {committed} committed records: {newest:?}");
+    /// Records are committed without a member of the ISR only when a majority of the replicas, min ISR and two have them.
+    fn check_majority(&self, nodes: &Nodes, leader: &Partition<SimDisk>, high_watermark: Offset) {
+        let holders = self.stored.values().filter(|end| **end >= high_watermark).count();
+        let (in_sync, min_isr) = leader.as_leader(|leader| (leader.in_sync_count(), leader.min_isr())).unwrap();
+        if holders < in_sync && leader.as_leader(|leader| leader.slack().is_some()) == Some(true) {
+            nodes.count(SKIPS);
+            let replicas = leader.replica_count().min(in_sync);
+            assert!(holders >= min_isr.max(2) && 2 * holders > replicas, "{}: {holders} of {replicas} have {high_watermark}", self.name);
         }
+    }
+
+    /// Every member of the ISR and the ELR has settled everything below the high watermark, even one that is down. A slack excuses some.
+    fn check_eligible(&self) {
+        let Logs { name, committed, newest, settled, .. } = self;
+        let lacking = Vec::from_iter(newest.isr.iter().chain(&*newest.elr).copied().filter(|id| self.lacks_records(*id)));
+        let is_excused = lacking.is_empty() || newest.slack.as_ref().is_some_and(|slack| slack.allows(lacking.iter().copied()));
+        assert!(is_excused, "{name}: nodes {lacking:?} may be elected, but have {settled:?} of {committed} committed records: {newest:?}");
+    }
+
+    fn lacks_records(&self, id: BrokerId) -> bool {
+        self.settled.get(&id).copied().unwrap_or(Offset::ZERO) < self.committed
     }
 
     /// Replicas have the same epochs below their high watermarks.

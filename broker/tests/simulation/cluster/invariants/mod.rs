@@ -95,7 +95,7 @@ impl Watch {
                 self.partitions.retain(|id, _| image.partition(*id).is_some());
                 for (id, partition) in image.partitions() {
                     let name = || format!("{}-{}", image.topic_name(id.topic).unwrap(), id.partition);
-                    self.partitions.entry(id).or_insert_with(|| Logs::new(name(), partition)).metadata_changed(partition);
+                    self.partitions.entry(id).or_insert_with(|| Logs::new(name(), partition)).metadata_changed(&self.nodes, partition);
                 }
             }
             view.cores.push((image, core.partitions.len()));

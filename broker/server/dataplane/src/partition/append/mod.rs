@@ -294,9 +294,6 @@ pub(super) fn append<D: Disk>(
                 }
                 if let Some(replicator) = partitions.replicator() {
                     replicator.appended(partition);
-                    if acks == Acks::All {
-                        replicator.awaits_followers(partition, origin == AppendOrigin::Client);
-                    }
                 }
             }
             let Appended { base_offset, log_append_time_ms, log_start_offset, .. } = appended;

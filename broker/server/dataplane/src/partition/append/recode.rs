@@ -252,6 +252,7 @@ mod tests {
             closed: None,
             past: None,
             evicts_slow_followers: true,
+            commit: None,
             log,
             min_insync_replicas: 1,
             racks: Default::default(),

@@ -78,7 +78,12 @@ impl LeaderState {
 
     /// Takes the next step of the handover, if there is one. `is_slow` says that this node gives up its leads because of its disk.
     pub fn hand_over(&mut self, log_end: Offset, is_slow: bool, now_us: u64) -> Option<Step> {
+        // With a slack the successor would give the lead back for any record that it lacks. The end of the slack brings the next look.
+        let awaits_end = self.slack().is_some() && self.in_sync_count() >= self.min_isr();
         let handover = self.handover.as_mut()?;
+        if awaits_end {
+            return Some(Step::Wait(REST_US));
+        }
         if let Phase::Resting { until_us } = handover.phase {
             if now_us < until_us {
                 return Some(Step::Wait(until_us - now_us));

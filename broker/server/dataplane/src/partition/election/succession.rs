@@ -1,14 +1,15 @@
 //! The changes of the leader that replicas ask for: a leader hands over to a follower that has more records, and an eligible follower
 //! takes over from a leader that it cannot reach. One that is not eligible names a follower in sync instead.
 //!
-//! `doubt.rs` decides on the first, and `controller/src/isr.rs` grants them all. Callers: `replication/`.
+//! `comparison.rs` and then `doubt.rs` decide on the first, and `controller/src/isr.rs` grants them all. Callers: `replication/`.
 
 use coreline_storage::io::Disk;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
+use super::comparison::Comparison;
 use super::doubt::{Doubt, EPOCHS_MAX, History, Run, Surroundings};
 use crate::controller::IsrChange;
-use crate::metadata::PartitionImage;
+use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Partition;
 use crate::partition::replica::divergence::{LogPosition, LogShape};
 use crate::partition::replica::leader::Subscriber;
@@ -70,6 +71,32 @@ impl<D: Disk> Partition<D> {
         false
     }
 
+    /// The same for a partition with a slack.
+    pub(in crate::partition) fn update_comparison(&self, assigned: &PartitionImage) -> bool {
+        self.comparison.replace(Comparison::due(self.comparison.take(), assigned, self.broker, monotonic_us()));
+        self.is_comparing()
+    }
+
+    /// True while a comparison keeps it from leading.
+    pub(crate) fn is_comparing(&self) -> bool {
+        self.comparison.borrow().as_ref().is_some_and(|comparison| comparison.is_open()) && self.assigned.borrow().leader == self.broker
+    }
+
+    /// Takes the subscription of a follower as its answer to a comparison. True if that is still open.
+    pub(crate) fn compare_with(&self, who: Subscriber, epoch: LeaderEpoch, at: LogPosition, image: &MetadataImage) -> bool {
+        if !self.is_comparing() {
+            return false;
+        }
+        // The registration of a node that has lost records takes it out of the ISR and the ELR, so both must be read in one image.
+        let is_current = image.broker(who.replica).is_some_and(|node| node.epoch == who.broker_epoch);
+        let is_member = image.partition(self.id).is_some_and(|known| known.isr.iter().chain(&*known.elr).any(|id| *id == who.replica));
+        if let Some(comparison) = self.comparison.borrow_mut().as_mut().filter(|_| is_current && is_member || planted!(LostLogAnswers)) {
+            comparison.hear((who.replica, who.broker_epoch), epoch, self.log.position(), at);
+        }
+        self.take_role();
+        self.is_comparing()
+    }
+
     /// Changes the doubt, if there still is one, and takes the role that follows from it.
     fn with_doubt<T>(&self, change: impl FnOnce(&mut Doubt, &PartitionImage) -> T) -> Option<T> {
         let outcome = {
@@ -83,7 +110,7 @@ impl<D: Disk> Partition<D> {
 
     /// True if [`Partition::handover`] has to be called again and again.
     pub fn is_in_doubt(&self) -> bool {
-        matches!(&*self.trust.borrow(), Trust::InDoubt(doubt) if doubt.is_open())
+        self.is_comparing() || matches!(&*self.trust.borrow(), Trust::InDoubt(doubt) if doubt.is_open())
     }
 
     /// What a follower outside the ISR adds to its subscription.
@@ -113,6 +140,12 @@ impl<D: Disk> Partition<D> {
 
     /// The request for a successor with more records, if there is one. Also ends a wait for the others that has lasted long enough.
     pub fn handover(&self, around: &Surroundings<'_>) -> Option<IsrChange> {
+        // A doubt may name any replica whose log continues this one. That is safe only if this one has all committed records.
+        if self.is_comparing() {
+            let asked = self.comparison.borrow_mut().as_mut()?.review(&self.assigned.borrow(), around);
+            self.take_role();
+            return asked.map(|run| self.lead_for(run));
+        }
         let successor = self.with_doubt(|doubt, assigned| doubt.review(assigned, around))??;
         assert!(self.as_leader(|_| ()).is_none(), "partition {}: it leads while it hands over to {successor:?}", self.id);
         Some(self.lead_for(successor))

@@ -3,11 +3,8 @@
 //! The leader only proposes. A proposal stays the same until the published partition epoch has moved, because the controller may still
 //! accept a request whose answer was lost. Caller: `replication/isr_keeper.rs`.
 
-pub mod eviction;
-pub mod lateness;
 pub(super) mod new_replica;
 pub(super) mod stalls;
-pub(super) mod tombstone_visit;
 
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, Offset};
@@ -62,60 +59,15 @@ impl LeaderState {
             (self.proposal, self.shrinking_since_us) = (Some(isr), shrinks.then_some(limit.now_us));
             self.check();
             self.check_newcomers();
-        } else if self.is_evicting {
-            // A slow follower still answers, so an open eviction alone is no sign that this leader is cut off.
+        } else if self.proposed_slack().is_some() {
+            // An open request for a slack alone is no sign that this leader is cut off.
             let lags = self.propose(log_end, limit, registration).is_some_and(|isr| self.removes_a_member(&isr));
             self.shrinking_since_us = self.shrinking_since_us.or(Some(limit.now_us)).filter(|_| lags);
         }
         self.open_request(partition)
     }
 
-    /// Requests an ISR without these slow followers, unless another request is open. They count until the controller has committed that.
-    pub fn evict(
-        &mut self,
-        partition: TopicPartition,
-        slow: &[BrokerId],
-        registration: impl Fn(BrokerId) -> Option<Registration>,
-    ) -> Option<IsrChange> {
-        if self.proposal.is_some() || !slow.iter().any(|id| self.isr.contains(id)) {
-            return None;
-        }
-        let staying = self.isr.iter().filter(|id| !slow.contains(id)).map(|id| Some((*id, registration(*id)?.epoch)));
-        self.proposal = Some(staying.collect::<Option<_>>()?);
-        self.is_evicting = true;
-        self.check();
-        self.open_request(partition)
-    }
-
-    /// True while the open request is one of [`LeaderState::evict`].
-    pub fn is_evicting(&self) -> bool {
-        self.is_evicting
-    }
-
-    /// The size of the ISR that such a request asks for.
-    pub fn size_after_eviction(&self) -> Option<usize> {
-        self.proposal.as_ref().filter(|_| self.is_evicting).map(Vec::len)
-    }
-
-    /// Makes the high watermark wait for the `wanted` followers outside the ISR, each while it is at most its microseconds behind. Under
-    /// steady load, a follower that is slower than those in sync would otherwise never reach it.
-    pub fn recall(&mut self, wanted: &[(BrokerId, u64)], now_us: u64, registration: impl Fn(BrokerId) -> Option<Registration>) {
-        for follower in &mut self.followers {
-            let reach_us = wanted.iter().find(|(id, _)| *id == follower.id).map(|(_, reach_us)| *reach_us);
-            let is_close = reach_us.zip(follower.caught_up_us).is_some_and(|(reach_us, at_us)| now_us.saturating_sub(at_us) <= reach_us);
-            let may_join = |who: Subscriber| registration(who.replica) == Some(Registration { epoch: who.broker_epoch, may_join: true });
-            let is_able = is_close && follower.subscriber.is_some_and(may_join) && follower.log_start >= follower.start_needed;
-            follower.is_recalled = is_able && !self.isr.contains(&follower.id);
-        }
-        self.advance();
-    }
-
-    /// True while [`LeaderState::recall`] holds the high watermark for a follower.
-    pub(crate) fn has_recalled(&self) -> bool {
-        self.followers.iter().any(|follower| follower.is_recalled)
-    }
-
-    fn open_request(&self, partition: TopicPartition) -> Option<IsrChange> {
+    pub(in crate::partition) fn open_request(&self, partition: TopicPartition) -> Option<IsrChange> {
         let isr = self.proposal.clone()?;
         Some(IsrChange { partition, leader_epoch: self.epoch(), partition_epoch: self.partition_epoch, isr })
     }
@@ -137,7 +89,7 @@ impl LeaderState {
     /// True if time alone cannot change the ISR: no request is open or due, and all followers in sync have every record.
     pub fn is_at_rest(&self, log_end: Offset) -> bool {
         let is_level = |follower: &Follower| !self.isr.contains(&follower.id) || follower.is_level(log_end);
-        self.proposal.is_none() && !self.has_candidate() && !self.has_recalled() && self.followers.iter().all(is_level)
+        self.proposal.is_none() && !self.has_candidate() && self.due_slack().is_none() && self.followers.iter().all(is_level)
     }
 
     fn propose(
@@ -156,7 +108,8 @@ impl LeaderState {
             }
             let registered = registration(follower.id)?;
             let belongs = if self.isr.contains(&follower.id) {
-                follower.ack_end == Offset::NONE || follower.ack_end >= self.high_watermark()
+                let may_lack = self.slack().is_some_and(|slack| slack.members.contains(&follower.id));
+                follower.ack_end == Offset::NONE || follower.ack_end >= self.high_watermark() || may_lack
             } else {
                 let is_current = follower.subscriber?.broker_epoch == registered.epoch || planted!(StaleBrokerEpochAdmits);
                 is_current && registered.may_join && self.is_complete(follower)
@@ -216,53 +169,6 @@ mod tests {
         assert_eq!(proposed(&mut state, 200, 1320, LIVE), Some(vec![1]));
         state.apply(&image(&[1], 1), 2, 1320);
         assert_eq!(proposed(&mut state, 200, 1321, LIVE), None, "it is at the high watermark, but it still lags");
-    }
-
-    /// Followers 2 and 3 have 100 records. Of ten more, only 2 has all.
-    fn with_slow_follower(isr: &[i32]) -> LeaderState {
-        let mut state = leader(isr);
-        for replica in [2, 3] {
-            subscribe(&mut state, who(replica), 100, 0).unwrap();
-        }
-        state.appended(100.into(), 110.into(), 0);
-        state.own_ack_end(110.into());
-        state.progress(who(2), 110.into(), Offset::ZERO, 110.into(), 0);
-        state
-    }
-
-    #[test]
-    fn an_evicted_follower_counts_until_the_controller_has_committed() {
-        let mut state = with_slow_follower(&[1, 2, 3]);
-        let change = state.evict(TopicPartition::default(), &[3.into()], |_| Some(LIVE)).unwrap();
-        assert_eq!(change.isr, [(1.into(), 7), (2.into(), 7)]);
-        state.own_ack_end(110.into());
-        assert_eq!((state.high_watermark().get(), proposed(&mut state, 110, 5, LIVE)), (100, Some(vec![1, 2])));
-        assert!(!state.is_cut_off(|| u64::MAX), "without a controller it goes on with the slow follower");
-        proposed(&mut state, 110, 11, LIVE);
-        assert!(state.is_cut_off(|| u64::MAX), "the follower lags too");
-        state.apply(&image(&[1, 2], 1), 2, 11);
-        assert_eq!((state.high_watermark().get(), state.is_evicting()), (110, false));
-    }
-
-    #[test]
-    fn the_high_watermark_waits_for_a_recalled_follower_only_while_that_is_close_behind() {
-        let mut state = with_slow_follower(&[1, 2]);
-        let grow = |state: &mut LeaderState, end: i64, now_us, registered| {
-            state.recall(&[(3.into(), 5)], now_us, |_| Some(registered));
-            state.own_ack_end(end.into());
-            state.progress(who(2), end.into(), Offset::ZERO, end.into(), now_us);
-            state.high_watermark().get()
-        };
-        assert_eq!(grow(&mut state, 120, 1, Registration { may_join: false, ..LIVE }), 120);
-        assert_eq!(grow(&mut state, 130, 6, LIVE), 130, "too far behind");
-        state.progress(who(3), 130.into(), Offset::ZERO, 130.into(), 7);
-        assert_eq!(grow(&mut state, 140, 8, LIVE), 130);
-        assert!(!state.counts(3.into()) && !state.is_at_rest(140.into()));
-        let mut gone = state.clone();
-        assert_eq!(grow(&mut gone, 150, 13, LIVE), 150, "it has stopped");
-        assert_eq!(proposed(&mut state, 140, 8, LIVE), Some(vec![1, 2, 3]));
-        state.apply(&image(&[1, 2, 3], 1), 2, 8);
-        assert!(!state.has_recalled());
     }
 
     #[test]

@@ -62,7 +62,8 @@ impl<D: Disk> Partition<D> {
     /// below its minimum is left out, because the metadata show it.
     fn waits(&self) -> bool {
         let waits = |leader: &LeaderState| {
-            let misses_follower = leader.followers.iter().any(|follower| follower.subscriber.is_none() && leader.counts(follower.id));
+            let absent = leader.followers.iter().filter(|follower| follower.subscriber.is_none() && leader.counts(follower.id));
+            let misses_follower = !leader.can_skip(absent.map(|follower| follower.id));
             let has_records = self.space_waiters.get() > 0 || leader.high_watermark() < self.log.log_end_offset();
             leader.in_sync_count() >= leader.min_isr() && (misses_follower || has_records)
         };

@@ -3,7 +3,7 @@
 //! The high watermark is the smallest acknowledged end in the maximal ISR: the published ISR and the replicas whose admission is requested.
 //! A replica counts only as far as the topic's durability class is satisfied, the leader too. The high watermark stands still while the
 //! published ISR is below its minimum, so that replicas that leave it then keep everything acknowledged (KIP-966). It never decreases.
-//! `isr/mod.rs` decides on changes of the ISR. Callers: `role.rs`, `subscribers.rs`.
+//! `majority.rs` lets it pass a late follower, and `isr/mod.rs` decides on changes of the ISR. Callers: `role.rs`, `subscribers.rs`.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::changes::Number;
 use super::divergence::{self, LogPosition, LogShape, Mismatch};
+use super::majority::Majority;
 use crate::metadata::PartitionImage;
 use crate::metadata::objective::isr_floor;
 use crate::partition::election::handover::Handover;
@@ -56,8 +57,6 @@ pub(in crate::partition) struct Follower {
     target: (Offset, u64),
     /// Consumers were sent to it (KIP-392).
     serves_consumers: bool,
-    /// It is outside the ISR, but the high watermark waits for it, so that it can join although it is slower than the others.
-    pub(in crate::partition) is_recalled: bool,
 }
 
 impl Follower {
@@ -84,7 +83,7 @@ pub struct LeaderState {
     pub(in crate::partition) partition_epoch: i32,
     /// The log end offset when the epoch began. Earlier leaders may have acknowledged everything below it.
     pub(in crate::partition) epoch_start: Offset,
-    high_watermark: Offset,
+    pub(super) high_watermark: Offset,
     pub(in crate::partition) ack_end: Offset,
     pub(in crate::partition) isr: Arc<[BrokerId]>,
     min_isr: usize,
@@ -95,12 +94,11 @@ pub struct LeaderState {
     pub(in crate::partition) shrinking_since_us: Option<u64>,
     /// Set while the metadata name a successor.
     pub(in crate::partition) handover: Option<Box<Handover>>,
-    /// The proposal removes followers that are only slow.
-    pub(in crate::partition) is_evicting: bool,
+    pub(super) majority: Option<Box<Majority>>,
 }
 
 impl LeaderState {
-    /// Begins the epoch of `image` as its leader. All in-sync replicas are known to have the records below `high_watermark`.
+    /// Begins the epoch of `image` as its leader. The records below `high_watermark` are known to be committed.
     pub fn new(image: &PartitionImage, min_isr: usize, own: LogPosition, high_watermark: Offset, now_us: u64) -> LeaderState {
         let mut state = LeaderState {
             id: image.leader,
@@ -115,7 +113,7 @@ impl LeaderState {
             proposal: None,
             shrinking_since_us: None,
             handover: None,
-            is_evicting: false,
+            majority: Majority::inherited(image),
         };
         state.apply(image, min_isr, now_us);
         state
@@ -154,12 +152,11 @@ impl LeaderState {
     pub fn apply(&mut self, image: &PartitionImage, min_isr: usize, now_us: u64) {
         if image.partition_epoch != self.partition_epoch {
             (self.proposal, self.shrinking_since_us) = (None, None);
-            self.is_evicting = false;
         }
         (self.partition_epoch, self.isr, self.min_isr) = (image.partition_epoch, Arc::clone(&image.isr), min_isr);
         self.set_successor(image.successor());
         self.followers.retain(|follower| image.replicas.contains(&follower.id));
-        self.followers.iter_mut().filter(|follower| image.isr.contains(&follower.id)).for_each(|follower| follower.is_recalled = false);
+        self.follow_slack(image);
         for &id in image.replicas.iter() {
             if id != self.id && self.followers.iter().all(|follower| follower.id != id) {
                 self.followers.push(Follower {
@@ -171,7 +168,6 @@ impl LeaderState {
                     caught_up_us: image.isr.contains(&id).then_some(now_us),
                     target: (Offset::MAX, now_us),
                     serves_consumers: false,
-                    is_recalled: false,
                 });
             }
         }
@@ -184,7 +180,7 @@ impl LeaderState {
         self.epoch
     }
 
-    /// All in-sync replicas have the records below this offset.
+    /// The records below this offset are committed.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
@@ -215,6 +211,9 @@ impl LeaderState {
         self.check_append(before, end);
         for follower in self.followers.iter_mut().filter(|follower| follower.is_level(before)) {
             (follower.caught_up_us, follower.target) = (Some(now_us), (end, now_us));
+        }
+        if let Some(majority) = &mut self.majority {
+            majority.appended(end, now_us);
         }
     }
 
@@ -257,6 +256,9 @@ impl LeaderState {
             follower.caught_up_us = Some(if ack_end >= log_end { now_us } else { follower.target.1 });
             follower.target = (log_end, now_us);
         }
+        if let Some(majority) = &mut self.majority {
+            majority.stored(who.replica, ack_end, now_us);
+        }
         self.advance();
     }
 
@@ -267,7 +269,6 @@ impl LeaderState {
             follower.caught_up_us = Some(now_us);
         }
         follower.subscriber = None;
-        follower.is_recalled = false;
     }
 
     /// True until a subscription has ended or was replaced.
@@ -280,22 +281,15 @@ impl LeaderState {
         let proposed = self.proposal.as_ref().map(|isr| isr.iter().any(|(id, _)| *id == replica));
         match proposed {
             Some(false) if planted!(PendingShrinkCounts) => false,
-            Some(false) if self.is_evicting && planted!(EvictedBeforeCommit) => false,
             Some(true) if !planted!(PendingExpansionIgnored) => true,
             _ => self.isr.contains(&replica),
         }
     }
 
-    /// True if the high watermark waits for this replica.
-    pub fn waits_for(&self, replica: BrokerId) -> bool {
-        self.counts(replica) || self.followers.iter().any(|follower| follower.id == replica && follower.is_recalled)
-    }
-
     /// The follower that keeps the high watermark below the leader's own acknowledged end.
     pub fn awaited(&self) -> Option<BrokerId> {
-        let behind =
-            self.followers.iter().filter(|follower| follower.ack_end < self.ack_end && (follower.is_recalled || self.counts(follower.id)));
-        behind.min_by_key(|follower| follower.ack_end).map(|follower| follower.id)
+        let behind = self.followers.iter().filter(|follower| follower.ack_end < self.ack_end && self.counts(follower.id));
+        behind.min_by_key(|follower| follower.ack_end).map(|follower| follower.id).filter(|_| self.high_watermark < self.ack_end)
     }
 
     /// Records that the slowest follower lacks, among those that have reported in this epoch.
@@ -329,9 +323,12 @@ impl LeaderState {
             return;
         }
         let is_ignored = |follower: &Follower| planted!(SilentFollowerIgnored) && follower.ack_end == Offset::NONE;
-        let counted = self.followers.iter().filter(|follower| (follower.is_recalled || self.counts(follower.id)) && !is_ignored(follower));
+        let counted = self.followers.iter().filter(|follower| self.counts(follower.id) && !is_ignored(follower));
         let lowest = counted.fold(self.ack_end, |lowest, follower| lowest.min(follower.ack_end));
-        self.high_watermark = self.high_watermark.max(lowest);
+        match self.majority {
+            None => self.high_watermark = self.high_watermark.max(lowest),
+            Some(_) => self.advance_by_majority(lowest),
+        }
     }
 }
 

@@ -5,6 +5,8 @@ pub mod divergence;
 pub mod follower;
 pub(super) mod follower_wait;
 pub mod leader;
+mod majority;
 pub(crate) mod only_copy;
+mod skips;
 pub mod subscribers;
 pub mod throttle;

@@ -10,6 +10,8 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use super::changes::Changes;
 use super::divergence::LogPosition;
 use super::leader::{LeaderState, Refusal, Subscriber};
+use crate::metadata::objective::isr_floor;
+use crate::metadata::slack::Slack;
 use crate::partition::{Partition, Watcher};
 use crate::time::monotonic_us;
 
@@ -39,7 +41,6 @@ impl<D: Disk> Partition<D> {
 
     /// Changes the leader's state and moves the high watermark accordingly; `None` if this node is not the leader.
     pub fn lead<T>(&self, change: impl FnOnce(&mut LeaderState) -> T) -> Option<T> {
-        self.settle_lateness();
         let outcome = self.role.borrow_mut().leader_mut().map(change);
         self.move_high_watermark();
         outcome
@@ -54,6 +55,19 @@ impl<D: Disk> Partition<D> {
     #[inline]
     pub(in crate::partition) fn is_cut_off(&self) -> bool {
         self.as_leader(|leader| leader.is_cut_off(monotonic_us)) == Some(true)
+    }
+
+    /// True if this node leads, and the topic and its replicas would let a sick follower stay out of the ISR.
+    pub(crate) fn has_spare_replica(&self) -> bool {
+        let replicas = self.replica_count();
+        let is_above_floor = |leader: &LeaderState| replicas > isr_floor(replicas, leader.min_isr());
+        self.config.borrow().evicts_slow_followers && !self.assigned.borrow().is_moving() && self.as_leader(is_above_floor) == Some(true)
+    }
+
+    /// The slack that the settings allow for this ISR.
+    pub(crate) fn slack_with(&self, isr: &[BrokerId]) -> Option<Slack> {
+        let (config, assigned) = (self.config.borrow(), self.assigned.borrow());
+        config.commit.as_ref()?.slack(&assigned, isr, assigned.min_isr(config.min_insync_replicas), &config.racks)
     }
 
     /// True if this node leads, and a follower in sync has stored the records below `end`.
@@ -92,7 +106,7 @@ impl<D: Disk> Partition<D> {
 
     /// `None` if the subscription has ended.
     pub fn standing(&self, who: Subscriber) -> Option<Standing> {
-        let counts = self.as_leader(|leader| leader.is_subscribed(who).then(|| leader.waits_for(who.replica)))??;
+        let counts = self.as_leader(|leader| leader.is_subscribed(who).then(|| leader.counts(who.replica)))??;
         let throttled = !counts && (self.is_throttled_leader() || self.is_throttled_follower(who.replica));
         Some(Standing {
             log_start: self.log.log_start_offset(),

@@ -121,11 +121,13 @@ subject! {
     /// hung disk would stop acks=all; and records wait only two fifths of it, at least 4 s, for a follower without a connection.
     replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms" => Spec::new("10000").at_least(100).unit(Unit::Ms);
     /// The p99 of Produce at the broker, without quota delays, that the cluster tries to hold: background work slows down while it is
-    /// missed, and a slow follower leaves the ISR early. One value for all nodes. Coreline's own.
+    /// missed, and a late follower holds a batch up for only a quarter of it. One value for all nodes. Coreline's own.
     latency_objective_ms: Option<i64> = "latency.objective.ms" => Spec::unset().range(1, 60_000).unit(Unit::Ms).dynamic();
-    /// A follower that has left the ISR for `latency.objective.ms` returns when it has kept the objective for this long. The time doubles
-    /// with each relapse, up to 20 times this value. It also sets how long a sick node stays on probation. One value for all nodes.
-    /// Coreline's own.
+    /// How long a batch waits for all replicas in sync. After that it is committed as soon as a majority and `min.insync.replicas` have
+    /// it; -1 never. If it is not set: a quarter of `latency.objective.ms`, or never. One value for all nodes. Coreline's own.
+    replica_commit_wait_ms: Option<i64> = "replica.commit.wait.ms" => Spec::unset().range(-1, 60_000).unit(Unit::Ms).dynamic();
+    /// How long a sick node stays on probation, and a node whose disk has missed `latency.objective.ms` leads nothing. The time doubles
+    /// with each relapse, up to 20 times this value. One value for all nodes. Coreline's own.
     replica_slow_return_ms: i64 = "replica.slow.return.ms" => Spec::new("30000").range(100, 3_600_000).unit(Unit::Ms).dynamic();
     /// With `org.apache.kafka.common.replica.RackAwareReplicaSelector`, a consumer whose `client.rack` is the `broker.rack` of a
     /// follower in sync reads from that follower.
