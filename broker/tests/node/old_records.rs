@@ -67,6 +67,24 @@ fn old_records_stay_for_one_retention_after_their_arrival_whatever_restarts_come
 }
 
 #[test]
+fn a_longer_default_retention_keeps_a_backfill() {
+    let Some(library) = machine::faketime() else { return };
+    let (data, etc) = (dir(), dir());
+    let shift = etc.path().join("shift");
+    for days in [0, 2, 8] {
+        set_shift(&shift, days);
+        let broker = start_shifted(&library, data.path(), &shift);
+        match days {
+            0 => run(&broker, "produce backfill --create -v x --timestamp -30d").ok(),
+            _ => run(&broker, "config set broker all log.retention.ms=31d").ok(),
+        };
+        await_retention(&broker);
+        assert!(has_records(&broker, "backfill"), "after {days} days");
+        broker.stop();
+    }
+}
+
+#[test]
 fn commands_refuse_records_that_a_topics_own_retention_would_delete_at_once() {
     let (data, other, backups) = (dir(), dir(), dir());
     let (broker, backups) = (Broker::start(CORELINE, data.path(), &[]), backups.path().display());

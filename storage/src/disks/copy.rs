@@ -97,7 +97,12 @@ impl<'a, D: Disk> LogCopy<'a, D> {
             }
             to.write_at(padded(disk, &bytes), at).await?;
         }
-        Ok(to.truncate(range.end).await?)
+        to.truncate(range.end).await?;
+        // Retention takes it for the arrival of the records. Without it they only stay longer.
+        if let Ok(Some(ms)) = self.source.disk.modified_ms(from.path()).await {
+            let _ = disk.set_modified_ms(to.path(), ms).await;
+        }
+        Ok(())
     }
 
     async fn remove_all_but(&self, names: &BTreeSet<String>) -> StorageResult<()> {

@@ -357,6 +357,11 @@ impl Disk for DirectDisk {
         Ok(since.and_then(|since| i64::try_from(since.as_millis()).ok()))
     }
 
+    async fn set_modified_ms(&self, path: &Path, ms: i64) -> IoResult<()> {
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(ms.unsigned_abs());
+        self.count(self.on_path(IoOp::Open, path, move |path| std::fs::File::open(path)?.set_modified(time)).await, 0)
+    }
+
     async fn place_of(&self, file: &Path) -> IoResult<String> {
         self.on_path(IoOp::List, file, super::place::describe).await
     }

@@ -271,6 +271,10 @@ pub trait Disk: Clone + 'static {
     fn modified_ms(&self, _path: &Path) -> impl Future<Output = IoResult<Option<i64>>> {
         std::future::ready(Ok(None))
     }
+    /// Sets that time.
+    fn set_modified_ms(&self, _path: &Path, _ms: i64) -> impl Future<Output = IoResult<()>> {
+        std::future::ready(Ok(()))
+    }
     /// Where a file at the top of the data directory is. The text stays across renames and boots, and differs in a copy of the directory.
     /// Empty if the disk cannot tell.
     fn place_of(&self, _file: &Path) -> impl Future<Output = IoResult<String>> {

@@ -39,8 +39,12 @@ pub struct Segment {
     pub first_append_ms: Option<i64>,
     /// Largest timestamp of its first batch, ms; `None` while empty, and after a restart until it is loaded.
     pub first_timestamp_ms: Option<i64>,
-    /// When its last batch was appended (after a restart: when retention saw it first), ms; `None` while not known.
+    /// When its last batch was appended here, ms; `None` after a restart.
     pub last_append_ms: Option<i64>,
+    /// When its last batch came to the cluster, ms, or a later time; `None` after a restart until retention has looked at its file.
+    pub arrival_ms: Option<i64>,
+    /// Its file was written long after `arrival_ms`, and has yet to get that as its modification time.
+    pub is_misdated: bool,
     /// The smallest timestamp in its batch headers, ms, and the size up to which retention has looked for that.
     pub oldest_timestamp: Option<(i64, u32)>,
     /// Raised by each compaction that replaced its file and by each cut: positions of another generation mean nothing.
@@ -122,7 +126,7 @@ impl Segment {
         self.size += bytes;
         self.next_offset = next_offset;
         self.first_append_ms.get_or_insert(now_ms);
-        self.last_append_ms = Some(now_ms);
+        (self.last_append_ms, self.arrival_ms) = (Some(now_ms), Some(now_ms));
     }
 
     /// Forgets the loaded indexes of a sealed segment, and the sums that the sidecar has.

@@ -147,7 +147,7 @@ impl<D: Disk> NewSegment<D> {
     }
 
     /// The segment as the log knows it from now on.
-    fn into_segment(self, generation: u32, last_append_ms: Option<i64>) -> Segment {
+    fn into_segment(self, generation: u32, arrival_ms: Option<i64>) -> Segment {
         let newest = self.index.max_timestamp.map_or(i64::MIN, |(max, _)| max);
         Segment {
             index: self.index,
@@ -157,7 +157,8 @@ impl<D: Disk> NewSegment<D> {
             generation,
             max_timestamp_ms: Some(newest),
             first_timestamp_ms: self.first_timestamp_ms,
-            last_append_ms,
+            arrival_ms,
+            is_misdated: true,
             ..Segment::on_disk(self.base_offset, self.next_offset, self.size, true)
         }
     }
@@ -283,8 +284,8 @@ pub(super) async fn exchange<D: Disk>(
         let mut state = log.state.borrow_mut();
         let state = &mut *state;
         // Where records have no timestamps, what was appended long ago stays old, as far as known.
-        let last_append_ms = old.last().and_then(|base| state.segments.get(*base)?.last_append_ms);
-        state.segments.replace(&old, new.into_iter().map(|s| s.into_segment(generation, last_append_ms)).collect());
+        let arrival_ms = old.last().and_then(|base| state.segments.get(*base)?.arrival_ms);
+        state.segments.replace(&old, new.into_iter().map(|s| s.into_segment(generation, arrival_ms)).collect());
         state.cleaned_to = Some(cleaned_to);
         state.read_marks.clear();
         state.check();

@@ -21,7 +21,7 @@ impl<D: Disk> Log<D> {
             size: segment.size,
             max_timestamp_ms: Some(if segment.next_offset <= young_from { 0 } else { now_ms }),
             min_timestamp_ms: None,
-            last_append_ms: now_ms,
+            arrival_ms: now_ms,
         });
         let config = LogConfig { retention_ms: limits.ms, retention_bytes: limits.bytes, ages_from_arrival: false, ..LogConfig::default() };
         Ok(match plan(&config, &Vec::from_iter(ages), state.log_start, state.log_end(), now_ms) {

@@ -61,6 +61,18 @@ pub enum FutureRecords {
 }
 
 impl<D: Disk> Log<D> {
+    /// A time by which the record at this offset had come to the cluster, if one is known.
+    pub fn arrival_ms(&self, offset: Offset) -> Option<i64> {
+        self.current().state.borrow().segments.floor(offset)?.arrival_ms
+    }
+
+    /// Notes that the batch that was just appended is a copy of one which had come by this time.
+    pub fn backdate(&self, arrival_ms: i64) {
+        let mut state = self.current().state.borrow_mut();
+        let active = state.segments.active_mut();
+        (active.arrival_ms, active.is_misdated) = (active.arrival_ms.map(|now_ms| now_ms.min(arrival_ms)), true);
+    }
+
     /// The start that retention with these limits would give the log, whatever its own settings are; `None` if all stays. Removes
     /// nothing, but rolls the active segment if that has expired.
     pub async fn expired_below(&self, limits: Limits, future: FutureRecords, now_ms: i64) -> Result<Option<Offset>, StorageError> {
@@ -121,11 +133,10 @@ async fn decide<D: Disk>(
 ) -> Result<Option<(Offset, usize, u64)>, StorageError> {
     let undated_from_ms = if matches!(instead, Some((_, FutureRecords::AgeFromAppend))) { now_ms.saturating_add(1) } else { i64::MAX };
     load_first_timestamp(store, log).await?;
+    date_files(store, log).await;
     for _ in 0..SEGMENTS_MAX {
         let config = rules(log, instead);
-        let is_late_possible = config.ages_from_arrival && config.retention_ms >= 0;
-        let dated_from_ms = if is_late_possible { now_ms.saturating_sub(config.retention_ms).max(0) } else { 0 };
-        date_by_file(store, log, dated_from_ms..undated_from_ms, now_ms).await;
+        date_by_file(store, log, if config.ages_from_arrival { 0..0 } else { 0..undated_from_ms }, now_ms).await;
         let decision = {
             let mut state = log.state.borrow_mut();
             if state.closed || state.cuts.is_running() {
@@ -140,7 +151,7 @@ async fn decide<D: Disk>(
                     size: s.size,
                     max_timestamp_ms: s.max_timestamp_ms.map(|max| if max < undated_from_ms { max } else { i64::MAX }),
                     min_timestamp_ms: s.oldest_timestamp.filter(|(_, size)| *size == s.size).map(|(ms, _)| ms),
-                    last_append_ms: s.last_append_ms.unwrap_or(now_ms),
+                    arrival_ms: s.arrival_ms.unwrap_or(now_ms),
                 })
                 .collect();
             let high_watermark =
@@ -202,20 +213,35 @@ async fn load_oldest_timestamp<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>,
     Ok(())
 }
 
-/// After a restart, a segment whose largest timestamp is outside `telling_ms` had its last append when its file was written. Where that is
+/// After a restart, a segment whose largest timestamp is outside `telling_ms` has arrived when its file was written. Where that is
 /// not known, it ages from now on.
 async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, telling_ms: Range<i64>, now_ms: i64) {
     // A date is kept, so an unknown time would make the segments look old for good.
     if now_ms == 0 {
         return;
     }
-    let is_undated = |s: &&Segment| s.last_append_ms.is_none() && s.max_timestamp_ms.is_some_and(|max| !telling_ms.contains(&max));
+    let is_undated = |s: &&Segment| s.arrival_ms.is_none() && (telling_ms.is_empty() || s.max_timestamp_ms.is_some_and(|max| !telling_ms.contains(&max)));
     let undated: Vec<Offset> = log.state.borrow().segments.iter().filter(is_undated).map(|s| s.base_offset).collect();
     for base in undated {
         let modified = store.disk.modified_ms(&log.path(&name::log_file(base))).await.ok().flatten();
         if let Some(segment) = log.state.borrow_mut().segments.get_mut(base) {
             // An append may have come meanwhile.
-            segment.last_append_ms.get_or_insert(modified.unwrap_or(now_ms).min(now_ms));
+            segment.arrival_ms.get_or_insert(modified.unwrap_or(now_ms).min(now_ms));
+        }
+    }
+}
+
+/// Gives the files that a replica has copied or compaction has rewritten the time of their records' arrival, for the next start.
+async fn date_files<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>) {
+    let is_due = |s: &&Segment| s.is_misdated && s.trimmed;
+    let due = Vec::from_iter(log.state.borrow().segments.iter().filter(is_due).map(|s| (s.base_offset, s.generation, s.arrival_ms)));
+    for (base, generation, arrival_ms) in due {
+        // A file that keeps its later time only stays longer.
+        if let Some(arrival_ms) = arrival_ms {
+            let _ = store.disk.set_modified_ms(&log.path(&name::log_file(base)), arrival_ms).await;
+        }
+        if let Some(segment) = log.state.borrow_mut().segments.get_mut(base).filter(|s| s.generation == generation) {
+            segment.is_misdated = false;
         }
     }
 }

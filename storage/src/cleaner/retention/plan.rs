@@ -22,8 +22,8 @@ pub struct SegmentAge {
     pub max_timestamp_ms: Option<i64>,
     /// Smallest timestamp, ms; `None` if not read yet.
     pub min_timestamp_ms: Option<i64>,
-    /// When its last batch was appended, ms: what counts when the records have no timestamps, or came late.
-    pub last_append_ms: i64,
+    /// When its last batch came to the cluster, ms: what counts when the records have no timestamps, or came late.
+    pub arrival_ms: i64,
 }
 
 /// What to do about a log.
@@ -85,7 +85,7 @@ pub fn plan(config: &LogConfig, segments: &[SegmentAge], log_start: Offset, high
                 return RetentionPlan::NeedTimestamp { segment_base: segment.base_offset };
             };
             // Some records have none, and some are hidden by damage.
-            let newest = if (0..i64::MAX).contains(&max) { max } else { segment.last_append_ms };
+            let newest = if (0..i64::MAX).contains(&max) { max } else { segment.arrival_ms };
             // A young segment that compaction has emptied does not stop the search, but goes only with an expired one after it.
             // Consumers whose offset is in it would be out of range, and might skip to the end of the log.
             if now_ms.saturating_sub(newest) > config.retention_ms {
@@ -109,26 +109,19 @@ pub fn plan(config: &LogConfig, segments: &[SegmentAge], log_start: Offset, high
     RetentionPlan::MoveLogStart { to, roll: gone == segments.len(), segments: gone, bytes }
 }
 
-/// Whether a segment that has expired by its timestamps stays: for a whole retention after its last append if some of its records had
-/// expired by then, and otherwise for the grace. `None` if that depends on its smallest timestamp.
+/// Whether a segment that has expired by its timestamps stays: for as long after its arrival as its oldest record was late, up to a whole
+/// retention. `None` if that depends on its smallest timestamp.
 ///
-/// Not every record counts from its arrival, because a replica that has just copied a log would then keep up to twice as much.
+/// So records that had expired count from their arrival, those that were late by under half of the retention go as in Kafka, and no
+/// longer retention ever removes a record sooner.
 fn stays_for_late_records(config: &LogConfig, segment: &SegmentAge, newest_ms: i64, now_ms: i64) -> Option<bool> {
-    let (retention_ms, grace_ms) = (config.retention_ms, config.retention_ms / GRACES_IN_RETENTION);
-    let stored_ms = now_ms.saturating_sub(segment.last_append_ms);
-    let age_at_arrival = |timestamp_ms| segment.last_append_ms.saturating_sub(timestamp_ms);
-    if !config.ages_from_arrival || segment.size == 0 || age_at_arrival(newest_ms) <= grace_ms || stored_ms > retention_ms {
+    let stored_ms = now_ms.saturating_sub(segment.arrival_ms);
+    let was_later = |timestamp_ms| segment.arrival_ms.saturating_sub(timestamp_ms) >= stored_ms;
+    if !config.ages_from_arrival || segment.size == 0 || stored_ms > config.retention_ms {
         return Some(false);
     }
-    if age_at_arrival(newest_ms) > retention_ms || stored_ms <= grace_ms {
-        return Some(true);
-    }
-    // The first segment that a new replica copies always begins a little beyond the retention.
-    Some(age_at_arrival(segment.min_timestamp_ms?) > retention_ms.saturating_add(grace_ms))
+    Some(was_later(newest_ms) || was_later(segment.min_timestamp_ms?))
 }
-
-/// The grace is this part of the retention: 8 hours of 7 days.
-const GRACES_IN_RETENTION: i64 = 21;
 
 #[cfg(test)]
 mod tests {
@@ -145,7 +138,7 @@ mod tests {
             size: 100,
             max_timestamp_ms: *max,
             min_timestamp_ms: None,
-            last_append_ms: NOW - 50,
+            arrival_ms: NOW - 50,
         };
         newest.iter().enumerate().map(segment).collect()
     }
@@ -189,24 +182,38 @@ mod tests {
 
     #[test]
     fn late_records_stay_for_a_retention_after_their_arrival_and_punctual_ones_no_longer_than_in_kafka() {
-        // The retention is 2,100 ms, so the grace is 100. All times are ages.
+        // The retention is 2,100 ms. All times are ages.
         let (stays, goes, unknown) = (RetentionPlan::Keep, to(10, true, 1), RetentionPlan::NeedOldest { segment_base: Offset::ZERO });
         for (oldest, newest, stored, expected) in [
             (None, 9_000, 0, stays),
             (None, 9_000, 2_100, stays),
             (None, 9_000, 2_101, goes),
-            (None, 2_101, 2_050, goes),
-            (None, 2_101, 100, stays),
-            (None, 2_101, 101, unknown),
-            (Some(2_301), 2_101, 101, goes),
-            (Some(2_302), 2_101, 101, stays),
+            (None, 2_101, 2_101, goes),
+            (None, 2_101, 1_050, stays),
+            (None, 2_101, 1_051, unknown),
+            (Some(2_101), 2_101, 1_051, goes),
+            (Some(2_102), 2_101, 1_051, stays),
             (Some(9_000), 3_000, 2_100, stays),
         ] {
             let mut s = segments(&[Some(NOW - newest)]);
-            (s[0].min_timestamp_ms, s[0].last_append_ms) = (oldest.map(|age| NOW - age), NOW - stored);
+            (s[0].min_timestamp_ms, s[0].arrival_ms) = (oldest.map(|age| NOW - age), NOW - stored);
             let decide =
                 |ages_from_arrival| plan(&LogConfig { ages_from_arrival, ..config(2_100, -1) }, &s, Offset::ZERO, Offset::new(10), NOW);
             assert_eq!([decide(true), decide(false)], [expected, goes], "{oldest:?} {newest} {stored}");
+        }
+    }
+
+    #[test]
+    fn a_longer_retention_never_removes_what_a_shorter_one_keeps() {
+        let ages = || (0..40).map(|step| step * 100);
+        for (stored, late, span) in ages().flat_map(|stored| ages().flat_map(move |late| [0, 700].map(|span| (stored, late, span)))) {
+            let mut s = segments(&[Some(NOW - stored - late)]);
+            (s[0].min_timestamp_ms, s[0].arrival_ms) = (Some(NOW - stored - late - span), NOW - stored);
+            let stays = ages().map(|retention_ms| {
+                let config = LogConfig { ages_from_arrival: true, ..config(retention_ms, -1) };
+                plan(&config, &s, Offset::ZERO, Offset::new(10), NOW) == RetentionPlan::Keep
+            });
+            assert!(stays.is_sorted(), "stored for {stored} ms, {late} ms late, {span} ms wide");
         }
     }
 

@@ -61,6 +61,8 @@ struct Sent {
     batches: Bytes,
     /// `None` only without batches.
     proof: Option<Proof>,
+    /// From the [`News::Arrived`] before them.
+    arrival_ms: Option<i64>,
 }
 
 /// Why the records of a partition were not appended.
@@ -154,8 +156,9 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
     let (mut pace, mut alarm) = (Pace::new(), Alarm::default());
     loop {
         let (answer, mut raw) = receive::<Vec<News>>(link, ANSWER, &mut alarm).await?;
-        let bytes = raw.len();
+        let (bytes, mut told_ms) = (raw.len(), None);
         for news in answer {
+            let arrival_ms = told_ms.take();
             let proof = if let News::Proven(_, proof) = news { Some(proof) } else { None };
             match news {
                 News::Records(records) if records.bytes > 0 => return Err(violation("an answer has records without a proof".to_owned())),
@@ -163,10 +166,11 @@ async fn take_answers<D: Disk>(follower: &Replicas<D>, link: &Link, state: &RefC
                     return Err(violation(format!("an answer announces {} bytes of records and has {}", records.bytes, raw.len())));
                 }
                 News::Records(records) | News::Proven(records, _) => {
-                    let sent = Sent { batches: raw.split_to(records.bytes as usize), proof };
+                    let sent = Sent { batches: raw.split_to(records.bytes as usize), proof, arrival_ms };
                     take_records(follower, state, records, sent, &mut pace).await;
                 }
                 News::Ended { number, why } => take_end(follower, state, number, why),
+                News::Arrived { by_ms } => told_ms = Some(by_ms),
                 News::Lone { number, end } => {
                     if let Some((id, epoch)) = state.borrow().resolve(number)
                         && let Ok(partition) = follower.partitions.get(id)
@@ -245,7 +249,7 @@ async fn append_all<D: Disk>(
     partition: &Rc<Partition<D>>,
     state: &RefCell<FetcherState>,
     Records { number, from, bytes, high_watermark, log_start }: Records,
-    Sent { batches, proof }: Sent,
+    Sent { batches, proof, arrival_ms }: Sent,
     pace: &mut Pace,
 ) -> Result<(), Failure> {
     // The partition may pass to the other connection during a wait, in the same leader epoch.
@@ -284,6 +288,9 @@ async fn append_all<D: Disk>(
             return Err(Failure::NotNow);
         }
         append(partition, epoch, &batch).await?;
+        if let Some(arrival_ms) = arrival_ms {
+            partition.log.backdate(arrival_ms);
+        }
         pace.steps(STEPS_OF_AN_APPEND + batch.size_bytes() / BYTES_PER_STEP).await;
     }
     if bytes > 0 && epoch().is_ok() {

@@ -80,6 +80,8 @@ pub(super) enum News {
     Proven(Records, Proof),
     /// Before records: the leader may acknowledge the batches that begin below `end` without its followers. From version 12.
     Lone { number: Number, end: Offset },
+    /// Before old records: they had come to the cluster by this time, from which retention may count. From version 12.
+    Arrived { by_ms: i64 },
 }
 
 /// Whole batches, and the leader's offsets.

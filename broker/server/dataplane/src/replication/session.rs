@@ -42,6 +42,8 @@ use crate::time::{monotonic_us, now_ms};
 
 /// Handling a message takes about as long as this number of lookups.
 const STEPS_OF_A_MESSAGE: usize = 16;
+/// A follower is told the arrival of records that are older than this. For newer ones its own time is near enough.
+const OLD_AFTER_MS: i64 = 1_000;
 /// How long an answer waits for the producers of a log.
 const LOAD_WITHIN: Duration = Duration::from_millis(100);
 
@@ -127,7 +129,13 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
                     let partition = leader.partitions.get(read.partition).ok();
                     let end = partition.as_ref().filter(|_| link.other().has_safety()).and_then(|partition| partition.lone_end_to_tell());
                     news.extend(end.map(|end| News::Lone { number: read.number, end }));
-                    add_records(leader, partition, state, &read, &mut chunks).await
+                    let records = add_records(leader, partition.as_ref(), state, &read, &mut chunks).await;
+                    if read.from < read.standing.high_watermark && link.other().has_safety() {
+                        let last = state.borrow().last_sent(read.number);
+                        let arrival_ms = partition.zip(last).and_then(|(partition, last)| partition.log.arrival_ms(last));
+                        news.extend(arrival_ms.filter(|by_ms| now_ms() - by_ms > OLD_AFTER_MS).map(|by_ms| News::Arrived { by_ms }));
+                    }
+                    records
                 }
             };
             news.push(next);
@@ -156,7 +164,7 @@ async fn producer_ages<D: Disk>(leader: &Replicas<D>, id: TopicPartition) -> Opt
 
 async fn add_records<D: Disk>(
     leader: &Replicas<D>,
-    partition: Option<Rc<Partition<D>>>,
+    partition: Option<&Rc<Partition<D>>>,
     state: &RefCell<SessionState>,
     read: &Read,
     chunks: &mut VecDeque<Chunk>,
@@ -200,7 +208,7 @@ async fn add_records<D: Disk>(
         News::Records(records) if read.standing.throttled && partition.is_some_and(|partition| partition.is_throttled_leader()) => {
             leader.throttles.sent(records.bytes, monotonic_us());
         }
-        News::Records(_) | News::Producers { .. } | News::Proven(..) | News::Lone { .. } => {}
+        News::Records(_) | News::Producers { .. } | News::Proven(..) | News::Lone { .. } | News::Arrived { .. } => {}
     }
     match (news, proof) {
         (News::Records(records), Some(proof)) => News::Proven(records, proof),

@@ -298,6 +298,11 @@ impl SessionState {
         Some(News::Producers { number: read.number, known_from, recent_from })
     }
 
+    /// The last offset that a subscription has got.
+    pub(super) fn last_sent(&self, number: Number) -> Option<Offset> {
+        Some(self.subscriptions.get(&number)?.next.previous())
+    }
+
     /// Notes what a read into memory has shown. A gap is remembered: where there is one, more will follow.
     pub(super) fn saw(&mut self, read: &Read, has_gap: bool) {
         if let Some(subscription) = self.subscriptions.get_mut(&read.number).filter(|known| known.gaps != Gaps::Seen) {
