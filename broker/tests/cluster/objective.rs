@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use coreline_testkit::client::{Client, Network, checked, text};
+use coreline_testkit::frames::http;
 use coreline_testkit::history::CheckResult;
 use coreline_testkit::load::Load;
 use coreline_testkit::machine::skipped;
@@ -21,6 +22,7 @@ use futures_lite::future::block_on;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeLogDirsRequest};
+use nix::sys::signal::Signal;
 
 use crate::CORELINE;
 use crate::times::{judge, rounds};
@@ -57,7 +59,7 @@ impl Site {
         });
         cluster.namespaces = Some(redirected.inspect_err(|why| skipped(&format!("no network namespaces with NAT here: {why}"))).ok()?);
         // The balancer would give the slow node partitions to lead.
-        cluster.arguments.extend(["--set", "balance.mode=off", "--set", "replica.slow.return.ms=30000"].map(String::from));
+        cluster.arguments.extend(["--set", "balance.mode=off"].map(String::from));
         cluster.shards = vec![1; 3];
         cluster.found(3);
         Some(Site { cluster, is_delayed })
@@ -105,13 +107,6 @@ impl Site {
         topic.partitions.iter().map(|partition| partition.isr_nodes.len()).collect()
     }
 
-    fn wait_for_isr(&self, size: usize) {
-        let deadline = Instant::now() + PATIENCE;
-        while self.in_sync(TOPIC) != [size; 4] {
-            assert!(Instant::now() < deadline, "the ISRs have {:?} members instead of {size}", self.in_sync(TOPIC));
-            sleep(SECOND / 10);
-        }
-    }
 }
 
 pub(crate) fn set_objective(cluster: &Cluster, ms: u64) {
@@ -171,31 +166,49 @@ impl Drop for Writers {
 }
 
 #[test]
-#[ignore = "long: measures latency, and waits for the return of the follower"]
-fn the_p99_is_back_within_the_objective_five_seconds_after_a_follower_gets_slow() {
+fn a_follower_that_pauses_is_counted_and_named_without_an_objective_and_its_leaders_kill_loses_nothing() {
+    let mut cluster = Cluster::empty(CORELINE);
+    // Neither probation nor the end of a session is to take it out of the ISR.
+    let settings = ["replica.commit.wait.ms=1", "balance.mode=off", "broker.session.timeout.ms=6000"];
+    cluster.arguments.extend(settings.into_iter().flat_map(|setting| ["--set", setting]).map(String::from));
+    cluster.found(3);
+    cluster.coreline(&["topic", "create", TOPIC, "-p", "1", "-r", "3"]);
+    let (writers, leader, controller) = (Writers::start(&mut cluster, TOPIC, 1), cluster.leader(TOPIC, 0), cluster.controller());
+    let late = (0..3).find(|node| ![leader, controller].contains(node)).unwrap();
+    let id = cluster.id(late);
+    cluster.wait_for("the late follower to be named", |cluster| {
+        cluster.signal(late, Signal::SIGSTOP);
+        sleep(SECOND);
+        cluster.signal(late, Signal::SIGCONT);
+        let said = ["health", "latency"].map(|command| cluster.try_coreline(leader, &["cluster", command], "").unwrap_or_else(|said| said));
+        if said.iter().all(|said| said.contains(&format!("ode {id} is often late"))) { Ok(()) } else { Err(said.join("\n")) }
+    });
+    let page = http(cluster.admin_address(leader).parse().unwrap(), "GET /metrics/node HTTP/1.1").1;
+    let counted = page.lines().find_map(|line| line.strip_prefix(&format!("coreline_batches_without_follower_total{{follower=\"{id}\"}} ")));
+    assert!(counted.is_some_and(|batches| batches != "0"), "{page}");
+    cluster.signal(late, Signal::SIGSTOP);
+    sleep(SECOND / 4);
+    cluster.kill(&[leader]);
+    cluster.signal(late, Signal::SIGCONT);
+    writers.wait_for_writes(&mut cluster);
+    writers.finish(&cluster);
+}
+
+#[test]
+#[ignore = "long: measures latency"]
+fn the_p99_stays_within_the_objective_when_a_follower_gets_slow() {
     needs!("ip", "nft", "nsenter", "unshare");
     on_own_thread(|| {
         let Some(mut site) = Site::start() else { return };
         let (writers, objective) = site.write_with_objective();
         site.delay(true);
-        let each_second: Vec<_> = (0..5).map(|_| writers.p99_of_next(&site.cluster, SECOND)).collect();
-        let in_sync = site.in_sync(TOPIC);
-        let after = writers.p99_of_next(&site.cluster, 10 * SECOND);
-        report(&format!("p99 of the first seconds {each_second:.1?}; then ISRs of {in_sync:?}, and for 10 s a p99 of {after:.1?}"));
-        judge("p99 from 5 s after a follower got slow", vec![after], objective);
+        let p99 = writers.p99_of_next(&site.cluster, 10 * SECOND);
+        judge("p99 of the first 10 s with a slow follower", vec![p99], objective);
         if !kafka::is_target() {
-            assert!(each_second[0] > DELAY && in_sync == [2; 4]);
-            let id = site.cluster.id(SLOW);
-            let health = site.cluster.try_coreline(0, &["cluster", "health"], "").unwrap_err();
-            assert!(health.contains(&format!("node {id} is too slow for the latency objective")), "{health}");
+            assert_eq!(site.in_sync(TOPIC), [3; 4]);
             let latency = site.cluster.coreline(&["cluster", "latency", "--last", "5s", "--top", "0"]);
-            assert!(latency.contains(&format!("Node {id} is too slow a follower")) && latency.contains("(objective: p99"), "{latency}");
-            report(&format!("{health}\n{latency}"));
-            site.delay(false);
-            let since = Instant::now();
-            site.wait_for_isr(3);
-            assert!(since.elapsed() > 28 * SECOND, "it is back after {:?}", since.elapsed());
-            judge("return of the follower", vec![since.elapsed()], 35 * SECOND);
+            let named = format!("Node {} is often late", site.cluster.id(SLOW));
+            assert!(latency.contains(&named) && latency.contains("(objective: p99"), "{latency}");
         }
         writers.finish(&site.cluster);
     });
@@ -203,7 +216,7 @@ fn the_p99_is_back_within_the_objective_five_seconds_after_a_follower_gets_slow(
 
 #[test]
 #[ignore = "long: ten minutes"]
-fn a_delay_that_comes_and_goes_changes_an_isr_at_most_ten_times() {
+fn a_delay_that_comes_and_goes_changes_no_isr() {
     needs!("ip", "nft", "nsenter", "unshare");
     on_own_thread(|| {
         let Some(mut site) = Site::start().filter(|_| !kafka::is_target()) else { return };
@@ -219,22 +232,20 @@ fn a_delay_that_comes_and_goes_changes_an_isr_at_most_ten_times() {
             }
         }
         report(&format!("changes of each ISR in {} s: {changes:?}", 10 * rounds(60)));
-        assert!(changes.iter().all(|count| (1..=10).contains(count)));
+        assert_eq!(changes, [0; 4]);
         writers.finish(&site.cluster);
     });
 }
 
 #[test]
 #[ignore = "long: measures a failover"]
-fn a_leader_that_is_killed_while_a_follower_is_evicted_loses_nothing() {
+fn a_leader_that_is_killed_while_a_follower_is_late_loses_nothing() {
     needs!("ip", "nft", "nsenter", "unshare");
     on_own_thread(|| {
         let Some(mut site) = Site::start() else { return };
         let (writers, _) = site.write_with_objective();
         site.delay(true);
-        if !kafka::is_target() {
-            site.wait_for_isr(2);
-        }
+        writers.p99_of_next(&site.cluster, SECOND);
         site.cluster.kill(&[0]);
         let pause = writers.wait_for_writes(&mut site.cluster);
         judge("writes again after the kill of a leader beside a slow follower", vec![pause], 5 * SECOND);
@@ -244,8 +255,8 @@ fn a_leader_that_is_killed_while_a_follower_is_evicted_loses_nothing() {
 }
 
 #[test]
-#[ignore = "long: waits for evictions that must not come"]
-fn nobody_is_evicted_with_all_slow_or_two_replicas_or_min_isr_three_or_after_an_opt_out() {
+#[ignore = "long: measures latency"]
+fn batches_wait_for_a_slow_follower_with_all_slow_or_two_replicas_or_min_isr_three_or_after_an_opt_out() {
     needs!("ip", "nft", "nsenter", "unshare");
     on_own_thread(|| {
         let Some(mut site) = Site::start().filter(|_| !kafka::is_target()) else { return };
@@ -256,7 +267,6 @@ fn nobody_is_evicted_with_all_slow_or_two_replicas_or_min_isr_three_or_after_an_
             site.write("opted-out", &[&[0, 1, SLOW]], &[("replica.slow.eviction.enable", "false")]),
         ];
         site.delay(true);
-        site.wait_for_isr(2);
         for (writers, size) in others.into_iter().zip([2, 3, 3]) {
             let (topic, p99) = (writers.load.topic, writers.p99_of_next(&site.cluster, 3 * SECOND));
             report(&format!("{topic}: p99 {p99:.1?}, ISR of {:?}", site.in_sync(topic)));
