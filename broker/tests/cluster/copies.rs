@@ -4,6 +4,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::transactor::Transactor;
@@ -179,4 +180,24 @@ fn an_interrupted_repair_stops_the_start_and_is_finished() {
     assert!(run(&cluster, &format!("log repair {}", dir.display())).contains("Finished an interrupted repair"));
     start(&mut cluster);
     assert_eq!(records(&cluster, "t"), all);
+}
+
+#[test]
+fn a_new_replica_dates_its_files_by_the_arrival_of_their_records() {
+    let mut cluster = Cluster::empty(CORELINE);
+    cluster.arguments.extend(["--set", "log.retention.check.interval.ms=100"].map(String::from));
+    cluster.found(2);
+    run(&cluster, "topic create t -p 1 -r 1 -c internal.segment.bytes=20000");
+    produce(&cluster, "t", 0..1_000);
+    let (arrived_by, copier) = (SystemTime::now(), 1 - cluster.leader("t", 0));
+    // A leader tells the arrival only of records that are older than a second.
+    std::thread::sleep(Duration::from_secs(2));
+    run(&cluster, "topic replicas t 2");
+    cluster.wait_for("dated files", |cluster| {
+        let segments = files(&cluster.data_dir(copier).join("topics"), ".log");
+        let times = Vec::from_iter(segments.iter().filter_map(|file| file.metadata().ok()?.modified().ok()));
+        // The last one is still being written.
+        let is_dated = times.len() > 3 && times[..times.len() - 1].iter().all(|time| *time <= arrived_by);
+        if is_dated { Ok(()) } else { Err(format!("{times:?} after {arrived_by:?}")) }
+    });
 }
