@@ -168,7 +168,7 @@ impl<D: Disk> Core<D> {
         }
         let journal = (id.index(), JournalId(random::number().map_err(metadata::no_randomness)?));
         let store = Stores::open(&disks, &opened.inventory, journal, &store_config, |tp| layout.owner(tp) == id).await;
-        let store = store.map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open remote storage")))?;
+        let store = store.map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open its logs")))?;
         let quotas = Rc::new(ShardQuotas::new(buckets, Rc::clone(&metrics)));
         let live = Rc::new(LiveConfig::new(Arc::clone(&config)));
         let resolve = {

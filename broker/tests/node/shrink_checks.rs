@@ -136,7 +136,7 @@ fn a_shrink_that_an_earlier_release_has_left_is_not_healthy_and_gets_its_keys_ch
     let source = |shift| json!({"start": 0, "end": 1, "read_end": 1, "leader": begun.topics[0].leaders[0].0, "shift": shift});
     let note = json!({"to": 1, "epoch": 1, "sources": [source(0), source(1)], "share_groups": []});
     control(&mut command, &Control::Note { run: begun.run, notes: vec![(begun.topics[1].id, note.to_string())] });
-    assert!(node.ok("cluster health").contains("warning: 1 topic locked for a shrink: t"));
+    assert!(node.ok("cluster health").contains("note: 1 topic locked for a shrink: t"));
 
     drop(command);
     let said = until("the problem", || node.run("cluster health").result().err());

@@ -17,7 +17,7 @@ fn an_open_listener_starts_and_is_named_until_it_is_meant_to_be_open() {
         let broker = Broker::run(command);
         let health = coreline(data.path(), &format!("cluster health -b 127.0.0.1:{}", broker.addr.port())).unwrap();
         assert_eq!(broker.metric("coreline_open_listeners"), open);
-        assert_eq!(health.contains("warning: other hosts can use these listeners without authentication: PLAINTEXT of node 1"), open > 0.0);
+        assert_eq!(health.contains("note: other hosts can use these listeners without authentication: PLAINTEXT of node 1"), open > 0.0);
         assert_eq!(broker.log.text().contains("listener PLAINTEXT (0.0.0.0:0) has no authentication"), open > 0.0);
         broker.stop();
     }

@@ -76,7 +76,7 @@ fn run_page(page: &str) {
 
 /// The manual shows what a host with io_uring prints.
 fn without_warning_on_epoll(printed: String) -> String {
-    let Some((before, warning)) = printed.split_once("warning: node 1 uses epoll") else { return printed };
+    let Some((before, warning)) = printed.split_once("note: node 1 uses epoll") else { return printed };
     let (_, after) = warning.split_once("#a-node-runs-without-io_uring\n").expect("a warning ends with its place in the manual");
     [before, after].concat()
 }

@@ -81,7 +81,7 @@ pub(crate) fn health(remote: &Remote, args: &HealthArgs) -> Result<(), Failure> 
 }
 
 fn findings(health: &Health) -> impl Iterator<Item = (&'static str, &Finding)> {
-    let kinds = [("problem", &health.problems), ("not known", &health.unknown), ("warning", &health.notes)];
+    let kinds = [("problem", &health.problems), ("not known", &health.unknown), ("note", &health.notes)];
     kinds.into_iter().flat_map(|(kind, findings)| findings.iter().map(move |finding| (kind, finding)))
 }
 

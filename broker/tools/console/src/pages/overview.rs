@@ -46,7 +46,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 fn verdict(health: &Health) -> Markup {
-    let findings = [("bad", "problem", &health.problems), ("warn", "not known", &health.unknown), ("info", "warning", &health.notes)];
+    let findings = [("bad", "problem", &health.problems), ("warn", "not known", &health.unknown), ("info", "note", &health.notes)];
     let (tone, title) = match health.state() {
         "healthy" => ("good", "The cluster is healthy"),
         "unknown" => ("warn", "The cluster's health is unknown"),

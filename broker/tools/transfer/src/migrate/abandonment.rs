@@ -102,7 +102,7 @@ pub(super) fn run(
     }
     open(args, target, &chosen)?;
     if args.dry_run {
-        return conclude(out, "would be unlocked", &names, &format!("would open {}", names.join(", ")));
+        return conclude(out, "would be opened", &names, &format!("would open {}", names.join(", ")));
     }
     conclude(out, "open", &names, &format!("the target now serves {topics}; what was not copied is lost"))?;
     cutover::switch(args)?;
