@@ -106,7 +106,9 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
             }
             MetadataRecord::Partition { topic, .. } => count(TopicId(*topic), "add-partitions"),
             MetadataRecord::PartitionChange { topic, .. } => count(TopicId(*topic), "change-partitions"),
-            MetadataRecord::PartitionState { partition, .. } | MetadataRecord::SlackPartition { partition, .. } => count(partition.topic, "change-partitions"),
+            MetadataRecord::PartitionState { partition, .. } | MetadataRecord::SlackPartition { partition, .. } => {
+                count(partition.topic, "change-partitions")
+            }
             // It follows from the request's other changes.
             MetadataRecord::Config { kind, resource, .. } if placed::is_note(*kind, resource) || security::is_note(*kind, resource) => {}
             MetadataRecord::Config { kind, resource, key, value } => {

@@ -106,7 +106,6 @@ impl Site {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         topic.partitions.iter().map(|partition| partition.isr_nodes.len()).collect()
     }
-
 }
 
 pub(crate) fn set_objective(cluster: &Cluster, ms: u64) {
@@ -184,7 +183,8 @@ fn a_follower_that_pauses_is_counted_and_named_without_an_objective_and_its_lead
         if said.iter().all(|said| said.contains(&format!("ode {id} is often late"))) { Ok(()) } else { Err(said.join("\n")) }
     });
     let page = http(cluster.admin_address(leader).parse().unwrap(), "GET /metrics/node HTTP/1.1").1;
-    let counted = page.lines().find_map(|line| line.strip_prefix(&format!("coreline_batches_without_follower_total{{follower=\"{id}\"}} ")));
+    let counted =
+        page.lines().find_map(|line| line.strip_prefix(&format!("coreline_batches_without_follower_total{{follower=\"{id}\"}} ")));
     assert!(counted.is_some_and(|batches| batches != "0"), "{page}");
     cluster.signal(late, Signal::SIGSTOP);
     sleep(SECOND / 4);

@@ -36,7 +36,8 @@ pub(super) fn fence(image: &MetadataImage, id: BrokerId, epoch: i64) -> Decision
         let nodes = Nodes::of(image).without(id);
         let mut changes = Changes::new(image, &nodes);
         // An elected replica may have needed it for its comparison.
-        let counts_on_it = |partition: &PartitionImage| partition.isr.contains(&id) || partition.slack.is_some() && partition.elr.contains(&id);
+        let counts_on_it =
+            |partition: &PartitionImage| partition.isr.contains(&id) || partition.slack.is_some() && partition.elr.contains(&id);
         changes.edit_where(counts_on_it, |_, state| state.leave_isr(id));
         records = changes.into_records();
         records.push(MetadataRecord::FenceBroker { id, epoch });

@@ -281,7 +281,8 @@ impl<'a> ReplicaState<'a> {
         let active = self.now.replicas.iter().copied().filter(|id| unclean && self.nodes.can_lead(self.id, *id));
         let is_empty = |id: BrokerId| self.nodes.left_behind.contains(&(id, self.id));
         let is_other = |id: &BrokerId| !self.now.elr.contains(id);
-        let best_guess = || active.min_by_key(|id| (is_other(id), is_empty(*id), self.now.adding.contains(id), self.nodes.first_epoch(*id)));
+        let best_guess =
+            || active.min_by_key(|id| (is_other(id), is_empty(*id), self.now.adding.contains(id), self.nodes.first_epoch(*id)));
         if let Some(id) = last.or_else(best_guess) {
             self.lead_unclean(id);
         }

@@ -72,7 +72,8 @@ pub(super) struct Roles {
 /// Makes a follower of the durable topic late, and waits for a record. It may also change the wait, so that the next fault meets that.
 pub(super) async fn delay_a_follower(nodes: &Nodes, rng: &mut Rng) -> Option<Roles> {
     let partition = first_partition(nodes, DURABLE)?;
-    let mut followers: Vec<usize> = partition.isr.iter().filter(|id| **id != partition.leader).filter_map(|id| nodes.with_id(*id)).collect();
+    let mut followers: Vec<usize> =
+        partition.isr.iter().filter(|id| **id != partition.leader).filter_map(|id| nodes.with_id(*id)).collect();
     // The first one is the successor.
     followers.rotate_left(usize::from(followers.len() > 1 && rng.percent(25)));
     let (leader, [late, quick, ..]) = (nodes.with_id(partition.leader)?, &followers[..]) else { return None };
@@ -184,7 +185,10 @@ fn a_late_follower_stays_in_sync_delays_nobody_and_is_named() {
         assert_eq!((in_sync(&scene), skipped(&scene, leader, quick), scene.gauge(leader, Gauge::SlowFollowers) > 0), (3, 0, true));
         assert!(skipped(&scene, leader, late) > 50);
         let health = judge(&facts(&scene.nodes.broker(scene.outsider).unwrap().shards()[0], "PLAINTEXT").await);
-        assert!(health.healthy && health.notes.iter().any(|note| note.what.starts_with(&format!("node {late} is often late"))), "{health:?}");
+        assert!(
+            health.healthy && health.notes.iter().any(|note| note.what.starts_with(&format!("node {late} is often late"))),
+            "{health:?}"
+        );
 
         scene.nodes.network().heal();
         sleep_ms(31_000).await;
@@ -206,7 +210,9 @@ fn without_a_wait_or_against_a_setting_every_batch_waits_for_all() {
         };
         assert!(waits_for_all().await && !newest_image(&scene.nodes).unwrap().has_had_slack && skipped(&scene, leader, late) == 0);
         scene.set_cluster_config(COMMIT_WAIT_KEY, "0").await;
-        for (name, [needs_it, spares_it]) in [(EVICTION_KEY, ["false", "true"]), ("min.insync.replicas", ["3", "2"]), (COMMIT_WAIT_KEY, ["-1", "1"])] {
+        for (name, [needs_it, spares_it]) in
+            [(EVICTION_KEY, ["false", "true"]), ("min.insync.replicas", ["3", "2"]), (COMMIT_WAIT_KEY, ["-1", "1"])]
+        {
             assert!(!waits_for_all().await);
             scene.set_config(None, name, needs_it).await;
             assert!(waits_for_all().await, "{name}={needs_it}");

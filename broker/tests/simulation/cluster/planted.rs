@@ -56,7 +56,14 @@ const OF_TRANSACTIONS: [(Option<Bug>, Option<OfStorage>); 5] = [
 ];
 
 /// Searched in seeds that commit without late followers.
-const OF_WAITS: [Bug; 6] = [Bug::CommittedBelowFloor, Bug::SlackEndsWithLeaver, Bug::OldAnswerCounts, Bug::LostLogAnswers, Bug::SlackUnannounced, Bug::SlackEndedEarly];
+const OF_WAITS: [Bug; 6] = [
+    Bug::CommittedBelowFloor,
+    Bug::SlackEndsWithLeaver,
+    Bug::OldAnswerCounts,
+    Bug::LostLogAnswers,
+    Bug::SlackUnannounced,
+    Bug::SlackEndedEarly,
+];
 
 /// Searched in seeds that have the balancer.
 const OF_BALANCER: [(Option<Bug>, Option<OfStorage>); 3] =

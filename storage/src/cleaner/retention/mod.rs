@@ -220,7 +220,9 @@ async fn date_by_file<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, telling_
     if now_ms == 0 {
         return;
     }
-    let is_undated = |s: &&Segment| s.arrival_ms.is_none() && (telling_ms.is_empty() || s.max_timestamp_ms.is_some_and(|max| !telling_ms.contains(&max)));
+    let is_undated = |s: &&Segment| {
+        s.arrival_ms.is_none() && (telling_ms.is_empty() || s.max_timestamp_ms.is_some_and(|max| !telling_ms.contains(&max)))
+    };
     let undated: Vec<Offset> = log.state.borrow().segments.iter().filter(is_undated).map(|s| s.base_offset).collect();
     for base in undated {
         let modified = store.disk.modified_ms(&log.path(&name::log_file(base))).await.ok().flatten();

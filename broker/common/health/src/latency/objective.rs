@@ -14,10 +14,7 @@ pub(super) fn notes(nodes: &[NodeSamples]) -> Vec<String> {
         objective.slow_followers.iter().for_each(|follower| judges.entry(*follower).or_default().push(node));
     }
     let slow = judges.into_iter().map(|(follower, leaders)| {
-        format!(
-            "Node {follower} is often late as a follower, as seen from node {}. Batches are committed without it.",
-            list(&leaders)
-        )
+        format!("Node {follower} is often late as a follower, as seen from node {}. Batches are committed without it.", list(&leaders))
     });
     let paced = all().filter_map(|(node, objective)| {
         let budget = show_bytes(i64::try_from(objective.budget_bytes_per_s?).unwrap_or(i64::MAX));

@@ -122,7 +122,8 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     slowest.sort_by_key(|row| Reverse(row.request.total_us));
     slowest.truncate(SLOWEST_MAX);
     let mut notes = verdict.as_ref().map_or_else(Vec::new, |verdict| notes::notes(nodes, verdict, held_back.as_ref(), &standstills));
-    let objective_us = nodes.iter().find_map(|node| Some(node.objective.as_ref()?.objective_us).filter(|us| *us > 0)).filter(|_| api == Api::Produce);
+    let objective_us =
+        nodes.iter().find_map(|node| Some(node.objective.as_ref()?.objective_us).filter(|us| *us > 0)).filter(|_| api == Api::Produce);
     if api == Api::Produce {
         notes.extend(objective::notes(nodes));
     }

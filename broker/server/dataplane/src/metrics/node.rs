@@ -16,6 +16,7 @@ pub(super) fn sum(shards: &[ShardSnapshot]) -> Option<ShardSnapshot> {
         // A stop hits all shards at once.
         node.standstill_us.iter_mut().zip(shard.standstill_us).for_each(|(most, us)| *most = us.max(*most));
         merge(&mut node.errors, &shard.errors, |error| error.0, |sum, error| sum.1 += error.1);
+        merge(&mut node.skipped, &shard.skipped, |one| one.0, |sum, one| sum.1 += one.1);
         merge(&mut node.pauses, &shard.pauses, |pause| (pause.0, pause.1), |sum, pause| add(&mut sum.2, &pause.2));
         merge(&mut node.apis, &shard.apis, |api| api.api, add_api);
     }

@@ -180,8 +180,6 @@ metrics! {
         IsrShrinks = "coreline_isr_shrinks_total",
         /// Changes that added a replica to the ISR of a partition that this shard leads.
         IsrExpands = "coreline_isr_expands_total",
-        /// Changes that removed a follower from an ISR because it missed the latency objective.
-        SlowEvictions = "coreline_isr_slow_evictions_total",
         /// Produce requests that took longer than the latency objective, from when they reached the host.
         ObjectiveMisses = "coreline_latency_objective_misses_total",
         /// Bytes of batches that were uploaded to tiered storage.
@@ -286,7 +284,7 @@ metrics! {
         Leaderless = "coreline_leaderless_partitions",
         /// Records that the slowest follower of a partition that this shard leads is behind.
         ReplicaLagMax = "coreline_replica_lag_max_records",
-        /// Nodes that this node's leaders find too slow for the latency objective.
+        /// Nodes that this node's leaders find often late as followers.
         SlowFollowers = "coreline_slow_followers",
         /// Bytes per second that this node's background work may use now; 0 while nothing is paced.
         BackgroundBudget = "coreline_background_budget_bytes_per_second",
@@ -353,6 +351,8 @@ specs! {
         REQUESTS: Counter = "coreline_requests_total",
         /// Errors of partitions in Produce and Fetch requests, by Kafka's name of the code.
         ERRORS: Counter = "coreline_errors_total",
+        /// Batches that were committed without a follower in sync, by that follower.
+        SKIPPED: Counter = "coreline_batches_without_follower_total",
         /// Time from the first byte of a request to the last byte of its response, by API.
         REQUEST_SECONDS: Histogram = "coreline_request_seconds",
         /// Time of requests by API and stage; all but throttle add up to the total. Stages that take no time are not counted.

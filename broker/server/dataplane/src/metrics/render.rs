@@ -63,6 +63,12 @@ pub fn render(shards: &[ShardSnapshot], process: &ProcessFacts, scope: Scope) ->
             out.sample(registry::ERRORS.name, &[("shard", &s.shard.to_string()), ("code", code)], n);
         }
     }
+    out.head(&registry::SKIPPED);
+    for s in shards {
+        for (follower, n) in &s.skipped {
+            out.sample(registry::SKIPPED.name, &[("shard", &s.shard.to_string()), ("follower", &follower.to_string())], n);
+        }
+    }
     out.head(&registry::REQUEST_SECONDS);
     for s in shards {
         for a in s.apis.iter().filter(is_timed) {

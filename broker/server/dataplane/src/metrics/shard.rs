@@ -50,6 +50,8 @@ pub struct ShardMetrics {
     short_turns: RefCell<Option<Distribution>>,
     /// By task and cause, which are fixed names.
     pauses: RefCell<BTreeMap<(&'static str, &'static str), Option<Distribution>>>,
+    /// By follower, the batches that were committed without it.
+    skipped: RefCell<BTreeMap<i32, u64>>,
     /// Traffic by topic. Deleted topics are removed when the metrics are read, and after each deletion.
     topics: RefCell<HashMap<TopicId, Traffic>>,
     /// The traffic of the last topic that is not in `topics` yet, so that a run of its batches needs no lookup.
@@ -71,6 +73,7 @@ impl ShardMetrics {
             timings: RefCell::new(empty(Timing::ALL.len())),
             short_turns: RefCell::default(),
             pauses: RefCell::default(),
+            skipped: RefCell::default(),
             topics: RefCell::default(),
             last_topic: RefCell::default(),
             recorder: RefCell::default(),
@@ -224,6 +227,11 @@ impl ShardMetrics {
         self.topics.borrow().iter().map(|(topic, traffic)| (*topic, *traffic)).collect()
     }
 
+    /// Counts batches that were committed without a follower.
+    pub(crate) fn skipped(&self, follower: i32, batches: u64) {
+        *self.skipped.borrow_mut().entry(follower).or_default() += batches;
+    }
+
     /// Records a duration.
     pub fn time(&self, timing: Timing, us: u64) {
         record(&mut self.timings.borrow_mut()[timing as usize], PRECISE, us);
@@ -281,6 +289,7 @@ impl ShardMetrics {
             gauges: self.gauges.iter().map(Cell::get).collect(),
             apis: self.called_apis().map(of_api).collect(),
             errors: errors.filter(|(_, n)| *n > 0).map(|(code, n)| (code.name(), n)).collect(),
+            skipped: self.skipped.borrow().clone().into_iter().collect(),
             timings,
             pauses: pauses.iter().map(|(&(task, cause), times)| (task, cause, distribution(times).unwrap_or_else(none))).collect(),
             ..ShardSnapshot::default()
@@ -323,6 +332,8 @@ pub struct ShardSnapshot {
     pub apis: Vec<ApiSnapshot>,
     /// Number of responses by name of the error code.
     pub errors: Vec<(&'static str, u64)>,
+    /// By follower, the batches that were committed without it.
+    pub skipped: Vec<(i32, u64)>,
     /// By [`Timing`]; `None` before the first value.
     pub timings: Vec<Option<Buckets>>,
     /// Task, cause and lengths of pauses.

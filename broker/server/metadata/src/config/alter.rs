@@ -214,7 +214,8 @@ fn canonical(scope: Scope, map: ConfigMap) -> Result<ConfigMap, AlterError> {
             Ok(value) => result.insert(name, value.to_string().into()),
             Err(reason) => {
                 // Kafka returns error 42 for brokers and 40 for other resources. It has no balancing and no latency objective.
-                let is_own = name.starts_with("balance.") || [objective::OBJECTIVE_KEY, objective::RETURN_KEY, crate::slack::COMMIT_WAIT_KEY].contains(&&*name);
+                let is_own = name.starts_with("balance.")
+                    || [objective::OBJECTIVE_KEY, objective::RETURN_KEY, crate::slack::COMMIT_WAIT_KEY].contains(&&*name);
                 let is_of_broker = matches!(scope, Scope::Broker | Scope::Brokers);
                 let code = if is_of_broker && !is_own { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
                 return Err(AlterError::new(code, protocol_text::invalid_setting(key.refused_part(&text), name, reason)));

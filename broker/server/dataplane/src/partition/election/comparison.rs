@@ -28,7 +28,8 @@ impl Comparison {
         if image.leader != broker || !image.may_lack(broker) {
             return before.filter(|_| planted!(OldAnswerCounts));
         }
-        let new = || Box::new(Comparison { epoch: image.leader_epoch, answers: Vec::new(), since_us: now_us, has_waited: false, is_over: false });
+        let new =
+            || Box::new(Comparison { epoch: image.leader_epoch, answers: Vec::new(), since_us: now_us, has_waited: false, is_over: false });
         let mut comparison = before.filter(|before| before.epoch == image.leader_epoch || planted!(OldAnswerCounts)).unwrap_or_else(new);
         comparison.epoch = image.leader_epoch;
         comparison.conclude(image);
@@ -55,7 +56,8 @@ impl Comparison {
     pub(super) fn review(&mut self, image: &PartitionImage, around: &Surroundings<'_>) -> Option<Run> {
         self.has_waited |= around.now_us.saturating_sub(self.since_us) >= around.patience_us;
         self.conclude(image);
-        let longer = self.answers.iter().filter_map(|&((id, epoch), end)| Some((end?, (id, epoch))).filter(|_| (around.able)(id) == Some(epoch)));
+        let longer =
+            self.answers.iter().filter_map(|&((id, epoch), end)| Some((end?, (id, epoch))).filter(|_| (around.able)(id) == Some(epoch)));
         let alone = || Some((image.leader, (around.able)(image.leader)?)).filter(|_| self.has_waited && image.isr.len() > 1);
         longer.max().map(|(_, run)| run).or_else(alone).filter(|_| self.is_open())
     }
@@ -86,7 +88,12 @@ mod tests {
         let slack = Some(Arc::new(Slack { members: vec![second, third], count: 1, broker_epoch: 7 }));
         let plain = PartitionImage::new(&[first, second, third], &[second, third], second, LeaderEpoch::new(9));
         let image = PartitionImage { elr: Arc::from([first]), slack, ..plain };
-        let at = |epoch, end: i64| LogPosition { start: Offset::ZERO, ack_end: end.into(), end: end.into(), last_epoch: LeaderEpoch::new(epoch) };
+        let at = |epoch, end: i64| LogPosition {
+            start: Offset::ZERO,
+            ack_end: end.into(),
+            end: end.into(),
+            last_epoch: LeaderEpoch::new(epoch),
+        };
         let mut comparison = Comparison::due(None, &image, second, 0).unwrap();
         for &(node, broker_epoch, last_epoch, end) in answers {
             comparison.hear((node.into(), broker_epoch), image.leader_epoch, at(4, 10), at(last_epoch, end));
