@@ -1,8 +1,13 @@
 //! Trials of `coreline topic undelete`: what comes back, each wrong turn, and the ends of the wait. `any_order/` mixes it with the rest.
 
+use coreline_testkit::PATIENCE;
+use coreline_testkit::client::{Client, text};
 use coreline_testkit::frames::http;
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::transactor::Transactor;
+use futures_lite::future::block_on;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetFetchRequest};
 use serde_json::Value;
 
 use crate::CORELINE;
@@ -113,6 +118,30 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
     run(&cluster, "topic delete t --purge");
     refused(&cluster, "topic undelete t", "backup restore");
     wait_until_gone(&mut cluster, &id);
+}
+
+#[test]
+fn a_running_group_begins_at_the_first_record_where_it_has_committed_nothing() {
+    let mut cluster = alone();
+    run(&cluster, KEEP);
+    run(&cluster, "topic create t -p 2");
+    for group in ["running", "stopped"] {
+        run(&cluster, &format!("group reset {group} --topic t:0 --to 0 --execute"));
+    }
+    let (mut client, address) = (Client::new(&cluster.sockets), cluster.address(0));
+    let join = ConsumerGroupHeartbeatRequest::default().with_group_id(text("running").into()).with_member_id(text("m"));
+    let join = join.with_subscribed_topic_names(Some(vec![text("t").into()])).with_topic_partitions(Some(Vec::new()));
+    assert_eq!(block_on(client.call(&address, 1, &join.with_rebalance_timeout_ms(300_000), PATIENCE)).unwrap().error_code, 0);
+    let mut offset = |group: &str| {
+        let topic = OffsetFetchRequestTopic::default().with_name(text("t").into()).with_partition_indexes(vec![1]);
+        let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![topic]));
+        block_on(client.call(&address, 5, &request, PATIENCE)).unwrap().topics[0].partitions[0].committed_offset
+    };
+    assert_eq!(offset("running"), -1);
+    run(&cluster, "topic delete t");
+    run(&cluster, "topic undelete t");
+    cluster.wait_for("the first record", |_| Some(offset("running")).filter(|offset| *offset == 0).ok_or_else(String::new));
+    assert_eq!(offset("stopped"), -1);
 }
 
 #[test]

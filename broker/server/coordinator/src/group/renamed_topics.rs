@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use coreline_metadata::deleted::is_hidden_name;
+use coreline_metadata::deleted::{former_name, is_hidden_name};
 
 use super::admin::{append_in_parts, tombstone};
 use super::write::{PendingWrite, Removal};
@@ -24,12 +24,6 @@ fn new_name<'a>(cluster: &'a Cluster, stored_as: &str, value: &OffsetValue) -> O
     cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms).map(|(name, _)| name)
 }
 
-/// The offset as it belongs under the present name of its topic, with that name.
-fn moved<'a>(cluster: &'a Cluster, stored_as: &str, value: &OffsetValue) -> Option<(&'a str, OffsetValue)> {
-    let (name, topic_id) = cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms)?;
-    Some((name, OffsetValue { topic_id, ..value.clone() }))
-}
-
 /// Whether an offset that moves takes the place of the one that has its key.
 fn replaces(moving: &OffsetValue, present: Option<&OffsetValue>) -> bool {
     let age = |value: &OffsetValue| (value.commit_timestamp_ms, value.offset);
@@ -37,6 +31,15 @@ fn replaces(moving: &OffsetValue, present: Option<&OffsetValue>) -> bool {
 }
 
 impl Slot {
+    /// The offset as it belongs under the present name of its topic, with that name.
+    fn moved<'a>(&self, cluster: &'a Cluster, group: &str, stored_as: &str, value: &OffsetValue) -> Option<(&'a str, OffsetValue)> {
+        let (name, topic_id) = cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms)?;
+        // A running member loses its position with the topic. Where it has committed nothing, `latest` would skip all that comes before it
+        // has the partition again, so such a partition counts as an added one.
+        let first_partitions = if self.has_subscriber(group, former_name(name)) { Some(0) } else { value.first_partitions };
+        Some((name, OffsetValue { topic_id, first_partitions, ..value.clone() }))
+    }
+
     /// Moves the offsets of all groups, and looks again later if there were any.
     pub(super) fn follow_renamed(&mut self, ctx: &mut Context<'_>) {
         if !self.may_have_misplaced {
@@ -98,7 +101,7 @@ impl Slot {
         let mut copies: BTreeMap<Key<'_>, OffsetValue> = BTreeMap::new();
         let mut vacated = Vec::new();
         for (from, value) in &latest {
-            let Some((name, value)) = moved(ctx.cluster, from.0, value) else { continue };
+            let Some((name, value)) = self.moved(ctx.cluster, group, from.0, value) else { continue };
             let to = (name, from.1);
             if is_in_transaction(&to) {
                 continue;
@@ -129,7 +132,7 @@ impl Slot {
             offsets.entry(name.clone()).or_default().insert(partition, value.clone());
         }
         for (name, partition, value) in all() {
-            let Some((name, value)) = moved(cluster, name, value).filter(|(name, _)| !is_hidden_name(name)) else { continue };
+            let Some((name, value)) = self.moved(cluster, group, name, value).filter(|(name, _)| !is_hidden_name(name)) else { continue };
             let partitions = offsets.entry(name.to_owned()).or_default();
             if replaces(&value, partitions.get(&partition)) {
                 partitions.insert(partition, value);
