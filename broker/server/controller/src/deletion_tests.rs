@@ -190,6 +190,22 @@ fn a_partition_that_rests_follows_only_lost_disks_until_it_is_back() {
 }
 
 #[test]
+fn the_decommission_of_a_node_that_is_down_purges_only_the_deleted_topics_that_cannot_do_without_it() {
+    let mut world = World::cluster(4);
+    let [stranded, copied] = [("stranded", vec![vec![1], vec![4]]), ("copied", vec![vec![4, 1]])].map(|(name, replicas)| {
+        world.create_with_assignment(name, replicas);
+        world.delete(name).expect("deleted")
+    });
+    world.fence(4);
+    for is_leaving in [false, true] {
+        let value = is_leaving.then_some("true");
+        world.set(ConfigResource::broker(4.into()), coreline_metadata::node::DECOMMISSION_KEY, value).expect("set");
+        super::node_tests::maintain(&mut world, &[], &[]);
+        assert_eq!([stranded, copied].map(|id| world.image.topic(id).is_some()), [!is_leaving, true]);
+    }
+}
+
+#[test]
 fn only_a_deleted_topic_is_owed_a_marker_and_only_the_first_of_a_producer() {
     let mut world = World::with_topics(&["t"]);
     let producer = Producer { id: 7.into(), epoch: 0.into() };

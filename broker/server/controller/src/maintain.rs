@@ -5,6 +5,7 @@
 
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::racks::RackRules;
+use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
@@ -33,6 +34,10 @@ pub(super) fn maintain(
         let nodes = Nodes::of(image);
         let mut changes = Changes::new(image, &nodes);
         let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
+        records = purge_stranded(image, &leaving);
+        if !records.is_empty() {
+            return Decision { records, answer: ControllerResponse::Maintained };
+        }
         move_leaders(&mut changes, steady, limits.leaders_return);
         avoid_bad_disks(&mut changes);
         super::probation::relieve_all(&mut changes, None);
@@ -47,6 +52,16 @@ pub(super) fn maintain(
         }
     }
     Decision { records, answer: ControllerResponse::Maintained }
+}
+
+/// Removes the deleted topics of which a partition is only on nodes that are down and being decommissioned. Nothing can be copied from
+/// there, and the decommission must not wait for a deleted topic.
+fn purge_stranded(image: &MetadataImage, leaving: &[BrokerId]) -> Vec<MetadataRecord> {
+    let is_gone = |id: &BrokerId| leaving.contains(id) && image.broker(*id).is_some_and(|node| node.fenced);
+    let is_stranded = |now: &PartitionImage| now.origin().iter().chain(&*now.isr).chain(&*now.elr).all(is_gone);
+    let topics = if leaving.iter().any(is_gone) { image.topics_sorted() } else { Vec::new() };
+    let stranded = topics.into_iter().filter(|topic| topic.is_deleted() && topic.partitions.iter().any(is_stranded));
+    stranded.take(CHANGES_PER_ROUND_MAX).flat_map(|topic| super::deletion::purge(image, topic)).collect()
 }
 
 /// A lead goes to a better rack also without `leaders_return`, because the topic has asked for that.
