@@ -195,8 +195,6 @@ pub(crate) struct LogInner<D: Disk> {
     pub(crate) holds_deletions: Cell<bool>,
     /// See [`Log::set_has_tier`].
     pub(crate) has_tier: Cell<bool>,
-    /// See [`Log::deleting_passes`].
-    pub(crate) deleting_passes: Cell<u32>,
     /// The flusher or the binder is writing to a segment; the other one waits.
     is_written: Cell<bool>,
     pub(crate) moving: moving::Moving<D>,
@@ -234,7 +232,6 @@ impl<D: Disk> Log<D> {
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
             has_tier: Cell::new(false),
-            deleting_passes: Cell::new(0),
             is_written: Cell::new(false),
             moving: moving::Moving::new(),
         });

@@ -132,7 +132,6 @@ impl<D: Disk> LogInner<D> {
         copy.0.on_log_start.replace(self.on_log_start.take());
         copy.0.holds_deletions.set(self.holds_deletions.get());
         copy.0.has_tier.set(self.has_tier.get());
-        copy.0.deleting_passes.set(self.deleting_passes.get());
         copy.0.moving.leaving.set(self.moving.leaving.get());
         // The rest stays in memory for as long as the partition is open.
         state.producers = Default::default();

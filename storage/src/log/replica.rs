@@ -11,11 +11,6 @@ impl<D: Disk> Log<D> {
         self.0.holds_deletions.set(is_held);
     }
 
-    /// Counts the passes of compaction that began while deletions were not held. The number wraps around.
-    pub fn deleting_passes(&self) -> u32 {
-        self.0.deleting_passes.get()
-    }
-
     /// The newest leader epochs with records, at most `count`, each with the offset after its last record.
     pub fn newest_epochs(&self, count: usize) -> Vec<(LeaderEpoch, Offset)> {
         let state = self.0.state.borrow();

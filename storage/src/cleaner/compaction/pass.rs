@@ -58,7 +58,6 @@ pub(super) async fn run<D: Disk>(
         open_transactions: HashSet::new(),
         scratch: Vec::new(),
     };
-    log.deleting_passes.set(log.deleting_passes.get().wrapping_add(u32::from(!pass.holds_deletions)));
     let ended = match compact(cleaner, log, &sources, dirty, pass, &mut Throttle::new(cleaner, log, dirty, config)).await {
         Ok(report) => return Ok(report.inspect(|report| log.state.borrow_mut().forget_aborted_below(report.cleaned_to))),
         Err(ended) => ended,

@@ -610,12 +610,12 @@ fn without_a_budget_compaction_and_the_scrubber_wait_but_keep_their_floors() {
                 world.fill(&store, &log, 70).await;
             };
             futures_lite::future::zip(store.compact_next(now_ms, &config), producing).await.0.unwrap();
-            assert_eq!((compactions(), log.deleting_passes()), (1, 1), "as many new records pay for the pass");
+            assert_eq!(compactions(), 1, "as many new records pay for the pass");
 
             log.update_config(LogConfig { max_compaction_lag_ms: 1, ..log_config(4096) });
             log.hold_deletions(true);
             store.compact_next(world.now_ms, &config).await.unwrap();
-            assert_eq!((compactions(), log.deleting_passes()), (2, 1), "an overdue pass does not wait");
+            assert_eq!(compactions(), 2, "an overdue pass does not wait");
         })
         .await;
     });
