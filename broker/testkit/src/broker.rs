@@ -61,13 +61,6 @@ impl Broker {
         Broker::start_with(program, data_dir, args, |_| {})
     }
 
-    /// The same without [`SMALL_JOURNAL`], for a test of the defaults.
-    pub(crate) fn start_with_defaults(program: &str, data_dir: &Path, args: &[&str]) -> Broker {
-        let mut command = command(program);
-        command.args(SERVE).arg(data_dir).args(args);
-        Broker::run(command)
-    }
-
     /// The same, with a change to the command.
     pub fn start_with(program: &str, data_dir: &Path, args: &[&str], change: impl FnOnce(&mut Command)) -> Broker {
         let mut command = command(program);

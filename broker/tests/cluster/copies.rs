@@ -191,7 +191,7 @@ fn a_new_replica_dates_its_files_by_the_arrival_of_their_records() {
     produce(&cluster, "t", 0..1_000);
     let (arrived_by, copier) = (SystemTime::now(), 1 - cluster.leader("t", 0));
     // A leader tells the arrival only of records that are older than a second.
-    std::thread::sleep(Duration::from_secs(2));
+    coreline_testkit::sockets::sleep(Duration::from_secs(2));
     run(&cluster, "topic replicas t 2");
     cluster.wait_for("dated files", |cluster| {
         let segments = files(&cluster.data_dir(copier).join("topics"), ".log");

@@ -359,7 +359,7 @@ impl Disk for DirectDisk {
 
     async fn set_modified_ms(&self, path: &Path, ms: i64) -> IoResult<()> {
         let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(ms.unsigned_abs());
-        self.count(self.on_path(IoOp::Open, path, move |path| std::fs::File::open(path)?.set_modified(time)).await, 0)
+        self.on_path(IoOp::Open, path, move |path| std::fs::File::open(path)?.set_modified(time)).await
     }
 
     async fn place_of(&self, file: &Path) -> IoResult<String> {

@@ -75,7 +75,9 @@ pub(super) async fn delay_a_follower(nodes: &Nodes, rng: &mut Rng) -> Option<Rol
     let mut followers: Vec<usize> =
         partition.isr.iter().filter(|id| **id != partition.leader).filter_map(|id| nodes.with_id(*id)).collect();
     // The first one is the successor.
-    followers.rotate_left(usize::from(followers.len() > 1 && rng.percent(25)));
+    if rng.percent(25) {
+        followers.reverse();
+    }
     let (leader, [late, quick, ..]) = (nodes.with_id(partition.leader)?, &followers[..]) else { return None };
     let roles = Roles { leader, late: *late, quick: *quick };
     tracing::info!("FAULT: n{} is a late follower", number(roles.late));

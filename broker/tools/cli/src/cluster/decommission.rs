@@ -67,6 +67,9 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     }
     if !was_leaving && !args.cancel {
         check_room(&state, &state::disks(&state, &mut session.cluster), id)?;
+        if !state.is_live(id) && coreline_reports::topic::kept(&mut session.cluster).is_ok_and(|topics| !topics.is_empty()) {
+            note!("node {id} is down, so a deleted topic is purged if that node has the only replica of one of its partitions");
+        }
     }
     if was_leaving == args.cancel {
         switch(session, &state, id, &[LEAVING], !args.cancel)?;
@@ -79,12 +82,6 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
     let progress = loop {
         let state = state::read(&mut session.cluster)?;
         let mut progress = progress(&state, &state::disks(&state, &mut session.cluster), id);
-        let is_down_and_empty = progress.partitions == 0 && state.find(id).is_some_and(|node| node.leaving && node.fenced);
-        if is_down_and_empty && coreline_reports::topic::kept(&mut session.cluster).is_ok_and(|topics| !topics.is_empty()) {
-            let why = "it is down, and may have the only replica of a deleted topic. Start it, or wait for the topics of \
-                       `coreline topic list --deleted`, or end their wait with `coreline topic delete NAME --purge --deleted`";
-            progress.blocked = Some(why.to_owned());
-        }
         if args.cancel && was_leaving {
             progress.status = "cancelled";
         }

@@ -9,7 +9,7 @@ pub(super) mod stalls;
 use coreline_wire::TopicPartition;
 use coreline_wire::ids::{BrokerId, Offset};
 
-use super::replica::leader::{Follower, LeaderState, Subscriber};
+use super::replica::leader::{Follower, LeaderState};
 use crate::controller::IsrChange;
 use crate::planted::planted;
 

@@ -430,7 +430,10 @@ fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &
     | News::Producers { number, .. }
     | News::Lone { number, .. }
     | News::Records(Records { number, .. })
-    | News::Proven(Records { number, .. }, _)) = news;
+    | News::Proven(Records { number, .. }, _)) = news
+    else {
+        return Ok(());
+    };
     let Some((_, epoch)) = fetcher.resolve(number) else { return Ok(()) };
     match news {
         News::Records(told) | News::Proven(told, _) => {
@@ -456,7 +459,7 @@ fn take_news(node: &mut Node, fetcher: &mut FetcherState, news: News, records: &
             *node.role.borrow_mut() = Role::follower(epoch);
             fetcher.failed(number, now_us);
         }
-        News::Producers { .. } | News::Lone { .. } => {}
+        News::Producers { .. } | News::Lone { .. } | News::Arrived { .. } => {}
         News::Ended { .. } => fetcher.failed(number, now_us),
     }
     Ok(())
