@@ -24,7 +24,7 @@ pub(super) struct Share {
 /// Refuses a scenario that hosts cannot share.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
     let why = match () {
-        () if scenario.restart.is_some() || scenario.start_up.is_some() => "starts and stops the server",
+        () if scenario.restart.is_some() || scenario.start_up.is_some() || scenario.pauses.is_some() => "starts and stops the server",
         () if scenario.tool.is_some() => "runs a stock client",
         () if scenario.is_bulk => "watches the server's disk",
         () => return Ok(()),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::backlog::{BacklogWatch, Reading};
 use super::failure::Failing;
+use super::pauses::Pausing;
 use super::neighbour::{NeighbourLoad, Reached};
 use super::setup;
 use super::timeline::Timeline;
@@ -109,6 +110,7 @@ pub(super) struct Conductor<'a> {
     pub(super) neighbour: Option<NeighbourLoad>,
     /// Set if one node is to go down.
     pub(super) failing: Option<Failing>,
+    pub(super) pausing: Option<Pausing>,
     /// The index of the node that has named the leaders last.
     informant: Cell<usize>,
     parts: Receiver<Part>,
@@ -152,6 +154,7 @@ impl<'a> Conductor<'a> {
             disks: Arc::default(),
             neighbour: None,
             failing: None,
+            pausing: None,
             informant: Cell::new(0),
             parts,
             threads,
@@ -432,6 +435,7 @@ impl<'a> Conductor<'a> {
                     failing.step(self.target, from, now_ns().saturating_sub(start))?;
                 }
                 self.check_refusal()?;
+                self.pausing.iter_mut().try_for_each(|pausing| pausing.step(self.target, Some(now_ns().saturating_sub(start))))?;
                 let shown_before = self.shown;
                 go_on = self.turn();
                 if self.shown > shown_before.max(from) && self.has_just_drained(from) {
@@ -443,6 +447,7 @@ impl<'a> Conductor<'a> {
                     self.shared.end_ns.store(at(to), Ordering::Relaxed);
                 }
             }
+            self.pausing.iter_mut().try_for_each(|pausing| pausing.step(self.target, None))?;
             self.shared.builds_backlog.store(false, Ordering::Relaxed);
             self.out.cpu_s = own_cpu() - cpu_at;
             self.out.steal_s = HostCounts::read().since(&host_at, 0.0).steal_s;

@@ -7,6 +7,7 @@ mod cues;
 mod failure;
 mod lasting;
 mod neighbour;
+mod pauses;
 pub mod session;
 pub(crate) mod setup;
 mod spread;
@@ -333,7 +334,9 @@ impl<'a> Run<'a> {
         (self.progress)(Progress::SettingUp("starting the load"));
         let neighbour = s.neighbour.map(|asked| self.start_neighbour(admin, asked)).transpose()?;
         let failing = failure::Failing::of(s.restart, topology)?;
+        let pausing = s.pauses.map(|pauses| pauses::Pausing::new(pauses, topology, self.target)).transpose()?;
         let mut conductor = Conductor::new(plan, topology.clone(), ids, places, self.target, self.flag, self.progress)?;
+        conductor.pausing = pausing;
         conductor.cues = self.cues;
         conductor.disks = Arc::clone(&self.disks);
         conductor.neighbour = neighbour;

@@ -26,6 +26,7 @@ committed![
     "queue-small-polls",
     "restart",
     "node-failure",
+    "late-followers",
     "idle",
     "start-up",
     "recovery",

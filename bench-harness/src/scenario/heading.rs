@@ -82,6 +82,7 @@ impl Scenario {
             let whom = restart.node.map_or(String::new(), |node| format!(" to node {node}"));
             format!("{}{whom} after {} s", restart.signal(), restart.at_s)
         }));
+        parts.extend(self.pauses.map(|pauses| format!("a follower stops for {} ms in every {} ms", pauses.ms, pauses.every_ms)));
         for (count, thing) in [(self.background.connections, "idle connection"), (self.background.partitions, "unused partition")] {
             parts.extend((count > 0).then(|| counted(count.into(), thing)));
         }

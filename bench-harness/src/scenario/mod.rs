@@ -88,6 +88,8 @@ pub struct Scenario {
     pub tool: Option<Tool>,
     /// The server goes down and comes back during the run.
     pub restart: Option<Restart>,
+    /// Followers stop for moments during the run.
+    pub pauses: Option<Pauses>,
     /// Measures starts of the server instead of load.
     pub start_up: Option<StartUp>,
     /// The generator's own settings.
@@ -490,6 +492,15 @@ impl Restart {
             (false, false) => Signal::SIGTERM,
         }
     }
+}
+
+/// Pauses of the nodes that lead nothing, one at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pauses {
+    /// How long each lasts.
+    pub ms: u32,
+    /// The time from the start of one to that of the next.
+    pub every_ms: u32,
 }
 
 /// Starts of the server.

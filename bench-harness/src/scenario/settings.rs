@@ -90,6 +90,8 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     if restart_at >= duration_s as i64 {
         return Err(r.complain("restart.at_s", format!("must be less than duration_s ({duration_s})")));
     }
+    let pause_ms = r.u32("pauses.ms", 0, 0..=60_000, "how long the nodes that lead nothing get SIGSTOP, in turn; 0: never")?;
+    let every_ms = r.u32("pauses.every_ms", 500, 1..=600_000, "milliseconds from the start of one such pause to the next")?;
     let repeats = r.u32("start_up.repeats", 0, 0..=1_000, "number of starts to measure instead of load; 0: none")?;
     let how = r.choice("start_up.how", "stop", &["kill", "stop"], "how the server is ended before each start")?;
     let start_up = (repeats > 0).then_some(StartUp { repeats, kill: how == "kill" });
@@ -125,6 +127,7 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         is_bulk,
         tool,
         restart,
+        pauses: (pause_ms > 0).then_some(super::Pauses { ms: pause_ms, every_ms }),
         start_up,
         generator,
         settings: r.in_force.clone(),

@@ -25,6 +25,15 @@ fn one_node_is_killed_stopped_or_frozen_and_no_record_is_lost() {
 }
 
 #[test]
+fn followers_pause_in_turn_and_a_producer_that_needs_both_waits_for_them() {
+    let _turn = turn::shared();
+    let Some(_) = beside::bench() else { return };
+    let (result, said) = uneven::run("late-followers --target coreline,nodes=3,shards=1 --rate 100 --warmup 0 --duration 3");
+    assert!(result["summary"]["produce_response"]["max_us"].as_f64() > Some(90_000.0), "{said}");
+    assert_eq!(result["delivery"]["consumers"][0]["received"], result["delivery"]["acked"], "{said}");
+}
+
+#[test]
 fn each_loss_is_listed() {
     let _turn = turn::shared();
     let fake = Fake::start(Fault::Lose(3)).address();
