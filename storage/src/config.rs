@@ -88,8 +88,8 @@ pub struct LogConfig {
     pub ages_from_arrival: bool,
     /// Size above which old segments are deleted, bytes, -1 = never (`retention.bytes`). Default -1.
     pub retention_bytes: i64,
-    /// How long a deleted segment's file stays, milliseconds (`file.delete.delay.ms`). Default 60,000. Accepted, has no effect: a reader
-    /// keeps its bytes until it is done, so the file goes at once.
+    /// How long a deleted topic and expired objects of the tier are kept, milliseconds (`file.delete.delay.ms`). Default 60,000.
+    /// A segment's file goes at once, because a reader keeps its bytes until it is done.
     pub file_delete_delay_ms: i64,
     /// Delete, compact or both (`cleanup.policy`). Default delete.
     pub cleanup_policy: CleanupPolicy,

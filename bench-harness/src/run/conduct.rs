@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::backlog::{BacklogWatch, Reading};
 use super::failure::Failing;
-use super::pauses::Pausing;
 use super::neighbour::{NeighbourLoad, Reached};
+use super::pauses::Pausing;
 use super::setup;
 use super::timeline::Timeline;
 use super::{Cues, Progress, SecondSeen};

@@ -1,5 +1,6 @@
 //! The scenario `node-failure`: one node of a cluster that the load tester has started goes down and comes back.
 
+use coreline_bench::result::{Metric, RunResult};
 use coreline_testkit::turn;
 
 use crate::fake::{Fake, Fault};
@@ -29,8 +30,9 @@ fn followers_pause_in_turn_and_a_producer_that_needs_both_waits_for_them() {
     let _turn = turn::shared();
     let Some(_) = beside::bench() else { return };
     let (result, said) = uneven::run("late-followers --target coreline,nodes=3,shards=1 --rate 100 --warmup 0 --duration 3");
-    assert!(result["summary"]["produce_response"]["max_us"].as_f64() > Some(90_000.0), "{said}");
     assert_eq!(result["delivery"]["consumers"][0]["received"], result["delivery"]["acked"], "{said}");
+    let result: RunResult = serde_json::from_value(result).unwrap();
+    assert!(result.latency(Metric::ProduceResponse).and_then(|times| times.max()) > Some(90_000_000), "{said}");
 }
 
 #[test]

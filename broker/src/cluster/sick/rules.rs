@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!  sound --a symptom--> on probation --no symptom for its time--> over --sound for the longest time--> forgotten
-//!                            ^-------- a symptom: the time doubles --'
+//!                            ^-------- a symptom: a longer time ----'
 //! ```
 //! The verdicts are in the metadata. What is kept here begins anew with each election, so a new controller waits longer and never shorter.
 //!
-//! The rails: only a minority is ever on probation or fenced, and a node on probation accuses no other.
+//! The rails: a probation begins only if a majority is then still active and sound, and a node on probation accuses no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

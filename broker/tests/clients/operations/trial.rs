@@ -65,6 +65,8 @@ pub(super) struct Trial {
     random: Random,
     /// Consumers without an offset begin at the end. They would rightly skip the first records of a new topic, so there is none.
     begins_at_end: bool,
+    /// Each node has a replica, and a commit waits only for the quicker follower.
+    skips_followers: bool,
     /// The ids of the deleted topics.
     deleted: Vec<String>,
     events: Vec<&'static str>,
@@ -76,11 +78,15 @@ impl Trial {
         let mut cluster = Cluster::empty(CORELINE);
         cluster.seed = seed;
         cluster.arguments.extend(SETTINGS.iter().flat_map(|setting| ["--set", setting]).map(String::from));
+        let skips_followers = seed % 3 == 1;
+        if skips_followers {
+            cluster.arguments.extend(["--set", "replica.commit.wait.ms=0"].map(String::from));
+        }
         cluster.found(NODES);
         let (bootstrap, begins_at_end) = (Vec::from_iter((0..NODES).map(|node| cluster.address(node))).join(","), seed % 5 == 4);
         let programs = Programs::launch(commands, [&bootstrap, TOPIC, if begins_at_end { "latest" } else { "earliest" }]);
         let (random, began) = (Random::new(seed), Instant::now());
-        let mut trial = Trial { programs, cluster, random, begins_at_end, deleted: Vec::new(), events: Vec::new(), began };
+        let mut trial = Trial { programs, cluster, random, begins_at_end, skips_followers, deleted: Vec::new(), events: Vec::new(), began };
         let partitions = 2 + trial.below(2);
         trial.create(partitions);
         for queue in names(&["queue"]) {
@@ -198,7 +204,8 @@ impl Trial {
 
     /// Two replicas leave a node to move to. One of them is enough, so that a node can be drained.
     fn create(&mut self, partitions: usize) {
-        self.must(&format!("topic create {TOPIC} --partitions {partitions} --replicas 2 -c min.insync.replicas=1"));
+        let (replicas, min_isr) = if self.skips_followers { (3, 2) } else { (2, 1) };
+        self.must(&format!("topic create {TOPIC} --partitions {partitions} --replicas {replicas} -c min.insync.replicas={min_isr}"));
     }
 
     fn await_unassigned(&mut self) {
@@ -274,7 +281,8 @@ impl Trial {
     fn move_partition(&mut self) {
         let (partitions, first, step) = (self.topic().1, self.below(NODES), 1 + self.below(NODES - 1));
         let (partition, ids) = (self.below(partitions), [first, (first + step) % NODES].map(|node| self.cluster.id(node)));
-        self.must(&format!("cluster move {TOPIC}:{partition} --to {},{} --wait", ids[0], ids[1]));
+        let third = if self.skips_followers { format!(",{}", self.cluster.id((first + 2 * step) % NODES)) } else { String::new() };
+        self.must(&format!("cluster move {TOPIC}:{partition} --to {},{}{third} --wait", ids[0], ids[1]));
     }
 
     fn drain(&mut self) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coreline_metadata::PartitionImage;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, VOTERS_KEY};
 use coreline_storage::io::sim::Rng;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -31,11 +32,17 @@ pub(super) const BRIEFLY_KEPT: (&str, &str) = ("file.delete.delay.ms", "1000");
 pub(super) async fn give_up_lost_records(client: &mut Client<Nodes>, topic: &str) {
     let image = newest_image(&client.network);
     let partition = image.as_ref().and_then(|image| image.topic_by_name(topic)?.partition(0));
-    if partition.is_some_and(|partition| partition.isr.is_empty() && partition.elr.is_empty() && partition.last_leader.get() < 0) {
-        let partitions = vec![TopicPartitions::default().with_topic(text(topic).into()).with_partitions(vec![0])];
-        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(partitions));
-        let _ = client.call_any(2, &request, TIMEOUT).await;
+    let has_no_eligible = |partition: &PartitionImage| partition.elr.is_empty() || !partition.is_complete_among(partition.elr.to_vec());
+    if partition.is_some_and(|partition| partition.isr.is_empty() && has_no_eligible(partition) && partition.last_leader.get() < 0) {
+        elect_unclean(client, topic).await;
     }
+}
+
+/// Asks once for an unclean election of partition 0.
+pub(super) async fn elect_unclean(client: &mut Client<Nodes>, topic: &str) {
+    let partitions = vec![TopicPartitions::default().with_topic(text(topic).into()).with_partitions(vec![0])];
+    let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(partitions));
+    let _ = client.call_any(2, &request, TIMEOUT).await;
 }
 
 /// Resource types of settings.

@@ -94,7 +94,9 @@ pub(super) async fn compare(probe: &Probe, outlook: &Outlook, via: usize) {
         };
         clock::within(if goes_on { RESUMED_WITHIN } else { TRIED_FOR }, writing).await;
         let now = newest_image(nodes).and_then(|image| image.partition(id).cloned()).expect("no topic is deleted");
-        assert_eq!(open.is_empty(), goes_on, "{topic:?} does not do as {outlook:?} says: {open:?}, {now:?}");
+        // Commits without a late follower may go on without the controller, but nothing promises that.
+        let may_go_on = fate.stop == Some(Stop::NoQuorum) && now.slack.is_some();
+        assert!(open.is_empty() == goes_on || may_go_on, "{topic:?} does not do as {outlook:?} says: {open:?}, {now:?}");
         // `Logs` checks that whoever may be elected has all committed records.
         let left = Vec::from_iter(now.isr.iter().chain(&*now.elr).copied().filter(|id| !outlook.nodes.contains(&id.get())));
         let has_complete_replica = !left.is_empty() && now.is_complete_among(left);
