@@ -71,7 +71,12 @@ pub(crate) fn elect(session: &mut Session, args: &ElectArgs) -> Result<(), Failu
             other => Err(other.unwrap_or(&ErrorCode::UnknownServerError).to_string()),
         };
         failed.extend(status.is_err().then_some(*p));
-        let ((topic, partition), waits_for) = (p.name.clone(), awaited.remove(&p.name).unwrap_or_default());
+        let ((topic, partition), mut waits_for) = (p.name.clone(), awaited.remove(&p.name).unwrap_or_default());
+        // After commits without a late follower, a replica that runs may wait to compare its log with another.
+        let is_down = |id: &i32| !state.nodes.iter().any(|node| node.id == *id && !node.fenced);
+        if waits_for.iter().any(is_down) {
+            waits_for.retain(is_down);
+        }
         ElectionRow {
             topic,
             partition,

@@ -302,8 +302,23 @@ pub(super) fn append<D: Disk>(
         }
         Err(AppendError::Backpressure) => Ok(Attempt::Blocked(AppendBlocked::NoRoom(batch.size_bytes()))),
         Err(AppendError::NotLoaded) => Ok(Attempt::Blocked(AppendBlocked::NotLoaded)),
-        Err(error) => Err(in_log(partition, not_appended(&error))),
+        Err(error) => Err(refused_by_log(partitions, partition, batch, &error, began_us)),
     }
+}
+
+/// A gap in the sequences is no fault of the producer if this node has just sent the missing batch away. After
+/// OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka sends all open batches again in a new epoch, also those that are stored already.
+#[cold]
+fn refused_by_log<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    batch: &ValidBatch,
+    error: &AppendError,
+    arrived_us: u64,
+) -> Produced {
+    let is_gap = matches!(error, AppendError::OutOfOrderSequence { expected, found, .. } if found > expected);
+    let early = is_gap.then(|| check_order(partitions, partition, batch, arrived_us).err()).flatten();
+    early.unwrap_or_else(|| in_log(partition, not_appended(error)))
 }
 
 /// Refuses a batch that would overtake an earlier one of a producer whose sequences the log does not know. Describes it otherwise.
@@ -320,6 +335,17 @@ fn check_first_batch<D: Disk>(
     if header.producer_id < 0 || !log.knows_producers() || has_sequence() {
         return Ok(None);
     }
+    check_order(partitions, partition, batch, arrived_us).map(|first| Some(Box::new(first)))
+}
+
+/// Refuses a batch for now, if an earlier one of its producer may still come.
+fn check_order<D: Disk>(
+    partitions: &PartitionManager<D>,
+    partition: &Partition<D>,
+    batch: &ValidBatch,
+    arrived_us: u64,
+) -> Result<FirstBatch, Produced> {
+    let (header, log) = (batch.header(), &partition.log);
     let first = FirstBatch {
         identity: BatchIdentity::of(batch.bytes()),
         topic: [Topic::Id(partition.id.topic), Topic::named(partition.topic.as_bytes())],
@@ -332,7 +358,7 @@ fn check_first_batch<D: Disk>(
             format!("sequence {} of producer {} comes before an earlier batch of that producer", header.base_sequence, header.producer_id);
         return Err(in_log(partition, Produced::failed(TRY_AGAIN, Some(why))));
     }
-    Ok(Some(Box::new(first)))
+    Ok(first)
 }
 
 /// How long an append still has to wait because this node is handing the partition to a follower, or all of them before it stops.

@@ -3,6 +3,7 @@
 //! A log checks the sequences of the producers that it knows, and takes any sequence from others (KIP-360). So if a new producer's first
 //! batch is refused and its second is stored, the first can never follow. This table has the lowest refused sequence of each producer and
 //! partition. It is the node's, because the two batches may end on different shards. Time is an argument.
+//! A known producer's batch after such a refusal is held back too, so that the producer does not take the gap for a loss.
 //!
 //! Its lock is taken for refusals, and while there are recent ones for the first batch of a producer in a log.
 
@@ -110,7 +111,7 @@ struct Generations {
     older: HashMap<Key, Refusal>,
 }
 
-/// A batch whose producer the log does not know.
+/// A batch that continues no sequence which the log knows.
 pub(in crate::partition) struct FirstBatch {
     pub(in crate::partition) identity: BatchIdentity,
     /// Its topic by id and by name.
