@@ -28,7 +28,9 @@ fn damage(authority: &Authority, file: &str, passwords: [Option<&str>; 2]) {
         fs::write(authority.path("damaged"), &whole[..at]).unwrap();
         assert!(open(authority, "damaged", passwords).is_err(), "cut at {at}");
         fs::write(authority.path("damaged"), [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat()).unwrap();
-        assert!(open(authority, "damaged", passwords).is_err(), "changed at {at}");
+        // The checksum's algorithm has a NULL parameter, which nothing reads or covers. Its place varies with the lengths of the keys.
+        let is_unread = whole.len() - at < 100 && whole[at..].starts_with(&[5, 0, 4]);
+        assert!(open(authority, "damaged", passwords).is_err() || is_unread, "changed at {at}");
         // Without the checksum, the damage reaches the decoders.
         let _ = open(authority, "damaged", [None, passwords[1]]);
     }
