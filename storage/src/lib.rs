@@ -41,6 +41,7 @@ pub mod planted;
 pub mod recovery;
 pub mod repair;
 pub mod segment;
+mod signal;
 pub mod snapshot_file;
 pub mod space;
 pub mod store;

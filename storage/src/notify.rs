@@ -3,8 +3,9 @@
 //! Single-threaded. A waiter reads `generation`, checks its condition, then awaits `changed(generation)`: a change in between is never
 //! missed.
 
-use crate::journal::signal::Signal;
 use std::cell::Cell;
+
+use crate::signal::Signal;
 
 /// The wake-up.
 #[derive(Default)]

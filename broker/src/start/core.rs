@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use coreline_coordinator::GroupClient;
-use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::error::{Fatal, judge_storage, no_randomness};
 use coreline_dataplane::fetch_session::SessionCache;
 use coreline_dataplane::metrics::ShardMetrics;
 use coreline_dataplane::partition::append::refusals::RefusedBatches;
@@ -166,7 +166,7 @@ impl<D: Disk> Core<D> {
         if layout.shards() != mesh.count() {
             return Err(failed("start", &"another process has registered as this node meanwhile"));
         }
-        let journal = (id.index(), JournalId(random::number().map_err(metadata::no_randomness)?));
+        let journal = (id.index(), JournalId(random::number().map_err(no_randomness)?));
         let store = Stores::open(&disks, &opened.inventory, journal, &store_config, |tp| layout.owner(tp) == id).await;
         let store = store.map_err(|error| judge_storage(&error).of(format!("shard {id}: cannot open its logs")))?;
         let quotas = Rc::new(ShardQuotas::new(buckets, Rc::clone(&metrics)));

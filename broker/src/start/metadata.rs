@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use coreline_controller::deletion::{DeletionRequest, Ending};
 use coreline_controller::deletion_due::Reason;
-use coreline_dataplane::error::{Fatal, judge_metadata_log, judge_recovery, judge_storage, unknown_partition};
-use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
+use coreline_dataplane::error::{Fatal, judge_recovery, judge_storage, no_randomness, unknown_partition};
+use coreline_dataplane::runtime::task_queue::Task;
 use coreline_dataplane::shard::lifecycle::Lifecycle;
 use coreline_dataplane::{random, time};
 use coreline_metadata::config::{Config, effective};
@@ -19,10 +19,10 @@ use coreline_storage::{RecoveryReport, StorageError};
 use coreline_wire::TopicPartition;
 
 use crate::cluster::Node;
-use crate::cluster::join::register::NodeStartup;
+use crate::cluster::join::register::{NodeStartup, judge_quorum, run_controller};
 use crate::controller::driver::Controller;
 use crate::controller::{BrokerRegistration, ControllerClient, ControllerRequest};
-use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, relocation};
+use crate::quorum::{QuorumConfig, QuorumHandle, relocation};
 
 /// Refuses a `--cluster-id` that is not this cluster's.
 pub(super) fn check_founding_id(config: &Config, image: &MetadataImage) -> Result<(), Fatal> {
@@ -197,24 +197,4 @@ pub(super) fn log_recovery(report: &RecoveryReport) {
 /// The refusal to serve alone: the other nodes go on with the same partitions.
 pub(super) fn belongs_to_cluster(dir: &DataDir) -> Fatal {
     Fatal::new(format!("{} belongs to a cluster: start this node with --join and the addresses of its nodes", dir.root().display()))
-}
-
-pub(crate) fn no_randomness(error: random::Error) -> Fatal {
-    Fatal::new(format!("cannot get random numbers from the operating system: {error}"))
-}
-
-pub(crate) fn judge_quorum(error: QuorumError) -> Fatal {
-    match error {
-        QuorumError::Storage(error) => judge_metadata_log(&error),
-        error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
-    }
-}
-
-/// Runs a controller in a task. Its failure ends the process.
-pub(crate) fn run_controller(controller: Controller, lifecycle: Arc<Lifecycle>) -> Task<()> {
-    task_queue::spawn(Queue::Net, "metadata", async move {
-        if let Err(error) = controller.run().await {
-            lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
-        }
-    })
 }

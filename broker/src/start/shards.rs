@@ -22,10 +22,9 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::error::{Fatal, judge_storage, no_randomness, panic_text};
 use coreline_dataplane::metrics::ShardMetrics;
 use coreline_dataplane::net::accept::{self, BoundListener, Entrance, Net};
-use coreline_dataplane::net::connection::panic_text;
 use coreline_dataplane::net::quota::{ConnectionLimits, ConnectionQuota};
 use coreline_dataplane::net::{operator, read_ahead};
 use coreline_dataplane::peer::sockets::Sockets;
@@ -55,7 +54,6 @@ use crate::start::addresses::resolve_port;
 use crate::start::core::{Core, CoreResources, Process};
 use crate::start::cpu_plan::Seat;
 use crate::start::data_dirs::DataDirs;
-use crate::start::metadata::no_randomness;
 use crate::start::{admin, guarding, logging, memory_dir, preflight, private_files, shutdown};
 
 /// Runs the broker until it is stopped or fails. `read_again` reads the current configuration for a reload.

@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::task::Poll;
 use std::time::Duration;
 
-use coreline_dataplane::error::{Fatal, judge_storage};
+use coreline_dataplane::error::{Fatal, judge_storage, no_randomness};
 use coreline_dataplane::metrics::ShardMetrics;
 use coreline_dataplane::net::accept::Net;
 use coreline_dataplane::net::connection;
@@ -48,7 +48,6 @@ use crate::cluster::node_file::NodeFile;
 use crate::quorum::offline;
 use crate::quorum::store::LogReader;
 use crate::start::core::{Core, CoreResources, Process};
-use crate::start::metadata::no_randomness;
 use crate::start::shutdown::{Action, Supervisor};
 
 /// Maximum number of open segment files per core. It is small, so that files are closed and opened again.

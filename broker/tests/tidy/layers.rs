@@ -266,7 +266,7 @@ const STORAGE_LAYERS: &[&[&str]] = &[
     &["space"],
     &["data_dir", "snapshot_file"],
     &["io"],
-    &["aside", "config", "error", "limits", "notify", "planted", "tally"],
+    &["aside", "config", "error", "limits", "notify", "planted", "signal", "tally"],
 ];
 
 pub(crate) const BENCH_RULE: &str = "Inside the load tester every folder is a layer of its own and uses only those below it, as BENCH_LAYERS \

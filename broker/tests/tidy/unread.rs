@@ -35,10 +35,8 @@ pub(crate) fn check(sources: &[Source]) -> Vec<String> {
     let used: String = sources.iter().filter(|s| users.contains(&s.path.as_str())).map(Source::code).collect::<Vec<_>>().join("\n");
     let readers = outside("broker/server/metadata/src/config") + &used;
     // The controller reads these from the metadata, by their names.
-    let named_in =
-        |file: &str| sources.iter().find(|s| s.path == format!("broker/server/metadata/src/config/{file}")).map_or("", Source::code);
-    let of_racks = sources.iter().find(|s| s.path == "broker/server/metadata/src/racks.rs").map_or("", Source::code);
-    let by_name = [named_in("balance.rs"), named_in("tiering.rs"), named_in("shortening.rs"), of_racks].concat();
+    let named_in = |file: &str| sources.iter().find(|s| s.path == format!("broker/server/metadata/src/{file}")).map_or("", Source::code);
+    let by_name = ["config/balance.rs", "config/tiering.rs", "config/shortening.rs", "racks.rs", "slack.rs"].map(named_in).concat();
     let reads = |code: &str, key: &str| reads(code, key) || by_name.contains(&format!("\"{key}\""));
     for key in BROKER_KEYS {
         // A dynamic broker setting is the default of a topic setting, which is checked itself.

@@ -31,7 +31,6 @@ mod recycle;
 mod replay;
 pub(crate) mod salvage;
 mod shared;
-pub(crate) mod signal;
 mod space;
 mod state;
 mod sync_mode;
@@ -50,11 +49,11 @@ pub use types::{
     EntryHeader, EntryKind, FrameCost, FrameId, JournalConfig, JournalStats, JournalUsage, Proof, ReplayEnd, ReplayReport, Ticket,
 };
 
+use crate::signal::Signal;
 use builder::FrameQueue;
 use costs::Costs;
 use marks::Marks;
 use recycle::Files;
-use signal::Signal;
 use space::Space;
 pub(crate) use state::STATE_KIND;
 

@@ -159,6 +159,16 @@ pub fn unknown_partition(path: &std::path::Path) -> String {
     )
 }
 
+/// The end of a start without random numbers.
+pub fn no_randomness(error: crate::random::Error) -> Fatal {
+    Fatal::new(format!("cannot get random numbers from the operating system: {error}"))
+}
+
+/// The text of a panic, if it has one.
+pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
+    panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&'static str>().copied()).unwrap_or("no text")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,9 +14,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coreline_dataplane::error::{Fatal, advise_in_cluster, judge_metadata_log, judge_storage};
+use coreline_dataplane::error::{Fatal, advise_in_cluster, judge_metadata_log, judge_storage, no_randomness};
 use coreline_dataplane::peer::{Peers, Purpose};
 use coreline_dataplane::runtime::clock;
+use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
 use coreline_dataplane::shard::lifecycle::{Event, Lifecycle};
 use coreline_dataplane::{random, time};
 use coreline_metadata::config::Config;
@@ -45,7 +46,6 @@ use crate::controller::api::NodeRegistration;
 use crate::join::join_all;
 use crate::quorum::types::LogId;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
-use crate::start::metadata::{judge_quorum, no_randomness, run_controller};
 
 /// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
@@ -574,4 +574,20 @@ pub(crate) fn new_member_id() -> Result<u64, Fatal> {
 
 fn stored<T>(outcome: Result<T, StorageError>) -> Result<T, Fatal> {
     outcome.map_err(|error| judge_storage(&error))
+}
+
+pub(crate) fn judge_quorum(error: QuorumError) -> Fatal {
+    match error {
+        QuorumError::Storage(error) => judge_metadata_log(&error),
+        error => Fatal::new(format!("cannot start the metadata quorum: {error}")),
+    }
+}
+
+/// Runs a controller in a task. Its failure ends the process.
+pub(crate) fn run_controller(controller: Controller, lifecycle: Arc<Lifecycle>) -> Task<()> {
+    task_queue::spawn(Queue::Net, "metadata", async move {
+        if let Err(error) = controller.run().await {
+            lifecycle.fail(Fatal::new(format!("controller failed: {error}")));
+        }
+    })
 }

@@ -21,7 +21,7 @@ use futures_util::FutureExt;
 use openraft::OptionalSend;
 use openraft_rt::{AsyncRuntime, Instant, Mutex, Oneshot, OneshotSender};
 
-use coreline_dataplane::net::connection::panic_text;
+use coreline_dataplane::error::panic_text;
 use futures_util::future::LocalBoxFuture;
 use moment::Moment;
 use numbers::Numbers;

@@ -39,7 +39,7 @@ use super::strangers::Stranger;
 use super::throttle;
 use super::transport::Transport;
 use crate::dispatch;
-use crate::error::HandlerError;
+use crate::error::{HandlerError, panic_text};
 use crate::metrics::{Counter, ShardMetrics};
 use crate::quota::ShardQuotas;
 use crate::request::order::RequestKind;
@@ -368,9 +368,4 @@ struct Reader {
     held_until_us: u64,
     /// The last call took everything that the transport had: wait before the next one.
     emptied: Cell<bool>,
-}
-
-/// The text of a panic, if it has one.
-pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
-    panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&'static str>().copied()).unwrap_or("no text")
 }
