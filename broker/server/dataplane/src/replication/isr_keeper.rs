@@ -139,8 +139,9 @@ fn hand_over<D: Disk>(replicas: &Replicas<D>, partition: &Partition<D>) -> Optio
     // After a clean election the controller would take the lead back from a disk that is full or hangs.
     let is_clean = image.partition(partition.id).is_some_and(|known| known.unclean_epoch != known.leader_epoch);
     let is_unwanted = |id| disks.damaged.contains(&(id, partition.id)) || is_clean && disks.refuses(id, partition.id);
-    // With a slack, such a replica may be the only one with all committed records.
-    let is_unfit = |id| disks.is_offline(id, partition.id) || is_unwanted(id) && !partition.is_comparing();
+    // With a slack, such a replica may be the only one with all committed records. `able` runs while the comparison is borrowed.
+    let is_comparing = partition.is_comparing();
+    let is_unfit = |id| disks.is_offline(id, partition.id) || is_unwanted(id) && !is_comparing;
     let able = |id| image.broker(id).filter(|node| node.is_active() && !is_unfit(id)).map(|node| node.epoch);
     let change = partition.handover(&Surroundings { able: &able, now_us: monotonic_us(), patience_us: patience_us(replicas) })?;
     let (node, log_end) = (change.isr[0].0, partition.log.log_end_offset());

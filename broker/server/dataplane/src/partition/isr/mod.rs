@@ -89,7 +89,9 @@ impl LeaderState {
     /// True if time alone cannot change the ISR: no request is open or due, and all followers in sync have every record.
     pub fn is_at_rest(&self, log_end: Offset) -> bool {
         let is_level = |follower: &Follower| !self.isr.contains(&follower.id) || follower.is_level(log_end);
-        self.proposal.is_none() && !self.has_candidate() && self.due_slack().is_none() && self.followers.iter().all(is_level)
+        // The end of a slack may wait for this node's own disk, which tells no keeper.
+        let has_slack_change = self.due_slack().is_some() || self.is_slack_ending();
+        self.proposal.is_none() && !self.has_candidate() && !has_slack_change && self.followers.iter().all(is_level)
     }
 
     fn propose(

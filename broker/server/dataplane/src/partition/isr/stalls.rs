@@ -32,6 +32,9 @@ impl<D: Disk> PartitionManager<D> {
             pause *= 2;
             waiting.retain(|(before, partition)| partition.high_watermark.get() == *before && partition.waits());
         }
+        for (_, partition) in &waiting {
+            tracing::debug!(partition = %partition.id, role = ?partition.role.borrow(), "writes stand still");
+        }
         waiting.len()
     }
 }

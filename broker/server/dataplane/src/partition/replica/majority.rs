@@ -299,6 +299,15 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_is_not_at_rest_while_the_end_of_a_slack_waits_for_its_own_disk() {
+        let (mut state, plain) = (level(&[1, 2, 3]), image(&[1, 2, 3], 0));
+        publish(&mut state, &PartitionImage { slack: slack_for(&plain, &plain.isr).map(Arc::new), ..image(&[1, 2, 3], 1) });
+        assert!(state.is_at_rest(100.into()));
+        (state.majority.as_mut().unwrap().is_inherited, state.epoch_start, state.ack_end) = (true, 100.into(), 99.into());
+        assert!(state.due_slack().is_none() && !state.is_at_rest(100.into()));
+    }
+
+    #[test]
     fn a_follower_that_stays_close_behind_joins_with_a_slack() {
         let (mut state, short) = (level(&[1, 2]), image(&[1, 2], 0));
         assert_eq!(append(&mut state, 101, 0), 101);
