@@ -296,7 +296,11 @@ fn a_partition_waits_for_enough_members_and_an_unclean_election_keeps_what_it_cu
             let next = format!("start node {} or {}", leader, quick);
             assert!(scene.partition().leader.get() < 0 && health.problems.iter().any(|found| found.next.starts_with(&next)), "{health:?}");
             if is_unclean {
-                super::operator::elect_unclean(&mut Client::new(&scene.nodes), TOPIC).await;
+                // A client tries the nodes in turn, and two are down.
+                let mut client = Client::new(&scene.nodes);
+                for _ in scene.nodes.all() {
+                    super::operator::elect_unclean(&mut client, TOPIC).await;
+                }
                 scene.wait_for_isr(&[late]).await;
             }
             scene.nodes.start(quick);
