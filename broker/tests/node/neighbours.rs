@@ -200,23 +200,6 @@ fn no_batch_overtakes_one_that_its_log_has_refused_for_now() {
 }
 
 #[test]
-fn a_gap_is_out_of_order_only_if_no_refusal_of_this_node_has_made_it() {
-    let data = dir();
-    let broker = start(&data, "1", &[]);
-    let mut client = broker.connect();
-    create(&mut client, "t", 1);
-    let mut send = |batch: Bytes| produce(&mut client, &request("t", 0, batch));
-    assert_eq!([0, 2].map(|sequence| send(idempotent(sequence))), [ErrorCode::None, ErrorCode::OutOfOrderSequenceNumber]);
-    let mut damaged = idempotent(1).to_vec();
-    *damaged.last_mut().unwrap() ^= 1;
-    assert_eq!([damaged.into(), idempotent(2)].map(&mut send), [ErrorCode::CorruptMessage, ErrorCode::NotEnoughReplicas]);
-    assert_eq!([0, 1, 2].map(|sequence| send(idempotent(sequence))), [ErrorCode::None; 3]);
-    wait_until("a producer that insists on a gap is told of it", || send(idempotent(9)) == ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(end_of(&mut client, "t", 0), 3);
-    broker.stop();
-}
-
-#[test]
 fn a_new_log_waits_for_sequence_0_and_a_producer_outlives_its_topic() {
     let data = dir();
     let broker = start(&data, "1", &[]);

@@ -13,7 +13,7 @@ use coreline_storage::io::Disk;
 use coreline_storage::segment::name::log_file;
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::Offset;
-use coreline_wire::record::Batches;
+use coreline_wire::record::{BatchBuilder, Batches};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, InitProducerIdRequest};
 
@@ -465,5 +465,38 @@ fn followers_with_less_memory_and_a_smaller_journal_copy_what_their_leader_has_t
         scene.nodes.kill(0, Loss::Power);
         scene.nodes.start(0);
         scene.come_to_rest().await;
+    });
+}
+
+#[test]
+fn a_gap_is_out_of_order_only_if_no_refusal_of_this_node_has_made_it() {
+    play(&[], &[("min.insync.replicas", "3")], async |scene| {
+        let [leader, _, follower] = scene.replicas;
+        let send = async |sequence, is_damaged: bool| {
+            let mut batch = BatchBuilder::new().producer(7, 0, sequence);
+            batch.push(time::now_ms(), None, Some(b"order"), &[]);
+            let mut bytes = batch.build().unwrap().to_vec();
+            *bytes.last_mut().unwrap() ^= u8::from(is_damaged);
+            produced(&scene.send_built(leader, ALL, bytes.into()).await.unwrap())
+        };
+        let (out_of_order, try_again) = (Err(ErrorCode::OutOfOrderSequenceNumber), Err(ErrorCode::NotEnoughReplicas));
+        assert_eq!([send(0, false).await, send(2, false).await], [Ok(0), out_of_order]);
+        assert_eq!([send(1, true).await, send(2, false).await], [Err(ErrorCode::CorruptMessage), out_of_order]);
+
+        scene.nodes.kill(follower, Loss::Power);
+        scene.wait_for_isr(&scene.replicas[..2]).await;
+        sleep_ms(100).await;
+        assert_eq!(send(1, false).await, try_again);
+        scene.nodes.start(follower);
+        scene.wait_for_isr(&scene.replicas).await;
+        sleep_ms(100).await;
+        assert_eq!(send(2, false).await, try_again);
+        assert_eq!([send(0, false).await, send(1, false).await, send(2, false).await], [Ok(0), Ok(1), Ok(2)]);
+
+        for _ in 0..7 {
+            assert!(send(9, false).await.is_err());
+            sleep_ms(1_000).await;
+        }
+        assert_eq!(send(9, false).await, out_of_order, "a producer that insists on a gap is told of it");
     });
 }

@@ -136,7 +136,11 @@ impl Scene {
     pub(super) fn send_batch(&self, node: usize, acks: i16, records: &[(&str, Option<&[u8]>)]) -> SimulatedTask<ProduceResponse> {
         let mut batch = BatchBuilder::new();
         records.iter().for_each(|(key, value)| batch.push(coreline_dataplane::time::now_ms(), Some(key.as_bytes()), *value, &[]));
-        let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
+        self.send_built(node, acks, batch.build().unwrap())
+    }
+
+    pub(super) fn send_built(&self, node: usize, acks: i16, batch: bytes::Bytes) -> SimulatedTask<ProduceResponse> {
+        let data = PartitionProduceData::default().with_records(Some(batch));
         let topic = TopicProduceData::default().with_name(text(TOPIC).into()).with_partition_data(vec![data]);
         self.send(node, 11, ProduceRequest::default().with_acks(acks).with_timeout_ms(50_000).with_topic_data(vec![topic]))
     }

@@ -540,7 +540,9 @@ impl<D: Disk> Batch<D> {
     /// It will not enter the log.
     #[cold]
     fn refuse(&mut self, partitions: &PartitionManager<D>, refusal: Produced) {
-        if refusal.error.is_retriable() {
+        if refusal.error == ErrorCode::CorruptMessage {
+            partitions.refused.note_damaged(self.identity, Topic::Id(self.id.topic), self.id.partition, monotonic_us());
+        } else if refusal.error.is_retriable() {
             partitions.refused.note(self.identity, Topic::Id(self.id.topic), self.id.partition, monotonic_us());
         }
         self.records = None;

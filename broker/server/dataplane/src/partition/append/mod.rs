@@ -317,7 +317,7 @@ fn refused_by_log<D: Disk>(
     arrived_us: u64,
 ) -> Produced {
     let is_gap = matches!(error, AppendError::OutOfOrderSequence { expected, found, .. } if found > expected);
-    let early = is_gap.then(|| check_order(partitions, partition, batch, arrived_us).err()).flatten();
+    let early = is_gap.then(|| check_order(partitions, partition, batch, arrived_us, true).err()).flatten();
     early.unwrap_or_else(|| in_log(partition, not_appended(error)))
 }
 
@@ -335,7 +335,7 @@ fn check_first_batch<D: Disk>(
     if header.producer_id < 0 || !log.knows_producers() || has_sequence() {
         return Ok(None);
     }
-    check_order(partitions, partition, batch, arrived_us).map(|first| Some(Box::new(first)))
+    check_order(partitions, partition, batch, arrived_us, false).map(|first| Some(Box::new(first)))
 }
 
 /// Refuses a batch for now, if an earlier one of its producer may still come.
@@ -344,6 +344,7 @@ fn check_order<D: Disk>(
     partition: &Partition<D>,
     batch: &ValidBatch,
     arrived_us: u64,
+    is_gap: bool,
 ) -> Result<FirstBatch, Produced> {
     let (header, log) = (batch.header(), &partition.log);
     let first = FirstBatch {
@@ -352,6 +353,7 @@ fn check_order<D: Disk>(
         partition: partition.id.partition,
         arrived_us,
         is_log_new: log.log_end_offset() == Offset::ZERO,
+        is_gap,
     };
     if partitions.refused.holds_back(&first, monotonic_us()) {
         let why =

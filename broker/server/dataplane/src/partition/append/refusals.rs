@@ -80,6 +80,8 @@ struct Refusal {
     new_log_since_us: Option<u64>,
     /// The lowest sequence that it has lately held back, and since when.
     held: Option<(i32, u64)>,
+    /// The cause lay with the node, and not in damaged bytes. Only that explains a gap of a known producer.
+    is_of_node: bool,
 }
 
 impl Refusal {
@@ -120,11 +122,20 @@ pub(in crate::partition) struct FirstBatch {
     pub(in crate::partition) arrived_us: u64,
     /// The log has never had records.
     pub(in crate::partition) is_log_new: bool,
+    /// The log knows its producer, and has found a gap.
+    pub(in crate::partition) is_gap: bool,
 }
 
 impl RefusedBatches {
     /// Notes that a batch has got an error that clients retry.
     pub(crate) fn note(&self, identity: BatchIdentity, topic: Topic, partition: i32, now_us: u64) {
+        if let Some((producer, sequence)) = identity.parts() {
+            self.note_in(&mut self.generations(), Key { producer, topic, partition }, sequence, now_us).is_of_node = true;
+        }
+    }
+
+    /// The same for CORRUPT_MESSAGE, which only some clients retry.
+    pub(in crate::partition) fn note_damaged(&self, identity: BatchIdentity, topic: Topic, partition: i32, now_us: u64) {
         if let Some((producer, sequence)) = identity.parts() {
             self.note_in(&mut self.generations(), Key { producer, topic, partition }, sequence, now_us);
         }
@@ -141,7 +152,8 @@ impl RefusedBatches {
         let Some((producer, sequence)) = batch.identity.parts() else { return false };
         let keys = batch.topic.map(|topic| Key { producer, topic, partition: batch.partition });
         let mut generations = self.generations();
-        let holds = keys.map(|key| generations.get(&key).is_some_and(|refusal| refusal.holds_back(sequence, batch.arrived_us, now_us)));
+        let holds = |refusal: &mut Refusal| (refusal.is_of_node || !batch.is_gap) && refusal.holds_back(sequence, batch.arrived_us, now_us);
+        let holds = keys.map(|key| generations.get(&key).is_some_and(holds));
         if holds.contains(&true) {
             return true;
         }
@@ -171,7 +183,7 @@ impl RefusedBatches {
             Some(known) if known.lowest_sequence < sequence => known,
             _ => {
                 let new_log_since_us = known.and_then(|known| known.new_log_since_us);
-                Refusal { lowest_sequence: sequence, at_us: now_us, new_log_since_us, held: None }
+                Refusal { lowest_sequence: sequence, at_us: now_us, new_log_since_us, held: None, is_of_node: false }
             }
         };
         if generations.newer.len() >= GENERATION_MAX || now_us >= generations.newer_since_us + HOLDS_FOR_US {
@@ -211,7 +223,7 @@ mod tests {
     }
 
     fn batch(identity: BatchIdentity, arrived_us: u64) -> FirstBatch {
-        FirstBatch { identity, topic: [BY_ID, Topic::named(b"orders")], partition: 3, arrived_us, is_log_new: false }
+        FirstBatch { identity, topic: [BY_ID, Topic::named(b"orders")], partition: 3, arrived_us, is_log_new: false, is_gap: false }
     }
 
     #[test]
