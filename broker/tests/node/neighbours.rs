@@ -200,6 +200,22 @@ fn no_batch_overtakes_one_that_its_log_has_refused_for_now() {
 }
 
 #[test]
+fn a_retry_after_an_undelete_is_stored_once_although_a_later_batch_comes_first() {
+    let data = dir();
+    let broker = start(&data, "1", &["auto.create.topics.enable=false"]);
+    let mut client = broker.connect();
+    create(&mut client, "t", 1);
+    let mut send = |sequence| produce(&mut client, &request("t", 0, idempotent(sequence)));
+    assert_eq!(send(0), ErrorCode::None);
+    run(&broker, "topic delete t");
+    assert_eq!([0, 1].map(&mut send), [ErrorCode::UnknownTopicOrPartition; 2]);
+    run(&broker, "topic undelete t");
+    assert_eq!([2, 0, 1, 2].map(&mut send), [ErrorCode::NotEnoughReplicas, ErrorCode::None, ErrorCode::None, ErrorCode::None]);
+    assert_eq!(end_of(&mut client, "t", 0), 3);
+    broker.stop();
+}
+
+#[test]
 fn a_new_log_waits_for_sequence_0_and_a_producer_outlives_its_topic() {
     let data = dir();
     let broker = start(&data, "1", &[]);

@@ -248,8 +248,15 @@ pub(super) fn append<D: Disk>(
             _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.name())))),
         }
     }
-    if partition.has_past() && !partition.make_way_for(batch.header(), claim) {
-        return Err(refuse(ErrorCode::NotEnoughReplicas));
+    if partition.has_past() {
+        // At a gap the log would forget the producer's batches, and then store a retry of one again.
+        let known = partition.log.producer(ProducerId::new(batch.header().producer_id));
+        if known.is_some_and(|known| known.last_sequence >= 0 && batch.header().base_sequence > known.last_sequence.saturating_add(1)) {
+            check_order(partitions, partition, batch, began_us, true)?;
+        }
+        if !partition.make_way_for(batch.header(), claim) {
+            return Err(refuse(ErrorCode::NotEnoughReplicas));
+        }
     }
     check_min_isr(partition, acks)?;
     // A log that does not know its producers takes no batch.
