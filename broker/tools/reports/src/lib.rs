@@ -5,7 +5,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `embed/` | the connections of the console's users, and the commands that it runs |
-//! | `cluster/`, `group/`, `tier/`, `latency`, `quota`, `rights`, `topic`, `user` | the requests for one subject, and the rows made of the answers |
+//! | `cluster/`, `group/`, `tier/`, `latency`, `quota`, `rights`, `topic`, `user` | the requests and rows of one subject |
 //! | `decode/`, `record_json` | records with a schema, integers and internal topics as JSON, and back |
 //! | `schema/` | schemas and exports of registries in files |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
