@@ -11,7 +11,7 @@ use crate::cost::{ProcessCounts, descendants};
 use crate::error::BenchError;
 use crate::interrupt::{self, LOOK};
 use crate::result::{Counts, RunResult};
-use crate::scenario::{Preload, Program, Scenario, Tool};
+use crate::scenario::{Preload, Scenario, Tool};
 use crate::target::Target;
 use crate::tool::{self, Prepared, Report};
 
@@ -56,7 +56,7 @@ impl Run<'_> {
     /// Runs the stock client. A reader's backlog is there already.
     pub(super) fn tool(&mut self, tool: &Tool, topology: &Topology) -> Result<Counted, BenchError> {
         let backlog = self.stored(topology)?;
-        let (wanted, before) = if tool.program == Program::JavaProducer { (tool.records, backlog) } else { (preloaded(self.scenario), 0) };
+        let (wanted, before) = if tool.program.produces() { (tool.records, backlog) } else { (preloaded(self.scenario), 0) };
         let prepared = Prepared::new(self.scenario, tool, self.target, &topology.topics[0], wanted, self.flag)?;
         (self.progress)(Progress::PhaseStarted("measured"));
         let report = prepared.run(self.target, &self.disks, self.flag)?;
@@ -113,7 +113,7 @@ impl Counted {
         let Counted { report: Report { records, seconds, figures, cpu_s, busiest_thread }, wanted, stored } = self;
         let bytes = records.saturating_mul(record_bytes(scenario));
         let scheduled = scenario.load.rate.map_or(wanted, |rate| (rate * seconds) as u64);
-        result.measured.counts = if scenario.tool.as_ref().is_some_and(|tool| tool.program != Program::JavaProducer) {
+        result.measured.counts = if scenario.tool.as_ref().is_some_and(|tool| !tool.program.produces()) {
             Counts { received: records, received_bytes: bytes, ..Counts::default() }
         } else {
             Counts { scheduled, sent: wanted, acked: records, acked_bytes: bytes, ..Counts::default() }

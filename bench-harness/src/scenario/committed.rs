@@ -42,6 +42,7 @@ committed![
     "java-zstd",
     "java-single",
     "java-consumer",
+    "java-application",
     "kcat-first-read",
     "bulk-load",
 ];

@@ -1,7 +1,7 @@
 //! The keys of existing topics, transactions and a backlog, and the limits that concern a scenario as a whole.
 
 use super::reader::Reader;
-use super::{Assignment, Backlog, Program, Scenario, Shape, Transactions};
+use super::{Assignment, Backlog, Scenario, Shape, Transactions};
 use crate::number::number;
 
 /// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
@@ -24,7 +24,7 @@ impl Scenario {
         let seconds = f64::from(self.warmup_s.max(self.warmup_max_s) + self.backlog.map_or(0, |it| it.longest_s).max(self.duration_s));
         let highest = |values: &[f64]| values.iter().copied().fold(0.0, f64::max);
         let records = match (&self.tool, &self.load.shape) {
-            (Some(tool), _) if tool.program == Program::JavaProducer => tool.records as f64,
+            (Some(tool), _) if tool.program.produces() => tool.records as f64,
             _ if self.is_counted() || p.count == 0 => 0.0,
             (_, Shape::Constant) => seconds * self.load.rate?,
             (_, Shape::Step { factors, .. }) => seconds * self.load.rate? * highest(factors),

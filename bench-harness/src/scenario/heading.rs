@@ -2,7 +2,7 @@
 
 use coreline_wire::record::Compression;
 
-use super::{Acks, Assignment, GroupProtocol, KeyDistribution, Partitioner, Program, Scenario, Shape};
+use super::{Acks, Assignment, GroupProtocol, KeyDistribution, Partitioner, Scenario, Shape};
 use crate::number::number;
 
 /// Existing topics that a heading names.
@@ -56,8 +56,8 @@ impl Scenario {
         let preload = self.preload.map(|preload| size(preload.bytes));
         let mut parts = Vec::new();
         if let Some(tool) = &self.tool {
-            let load = match (tool.program, &preload) {
-                (Program::JavaProducer, _) | (_, None) => counted(tool.records, "record"),
+            let load = match (tool.program.produces(), &preload) {
+                (true, _) | (_, None) => counted(tool.records, "record"),
                 (_, Some(bytes)) => format!("a backlog of {bytes} in records"),
             };
             parts.push(format!("{}: {load} of {}{}", tool.program.name(), if tool.json { "JSON of " } else { "" }, self.values()));

@@ -201,6 +201,8 @@ pub struct Tool {
 pub enum Program {
     /// Kafka's perf test for producers.
     JavaProducer,
+    /// Java's producer at a fixed rate, and a group of its consumers.
+    JavaApplication,
     /// Kafka's perf test for consumers.
     JavaConsumer,
     /// kcat as a consumer.
@@ -213,8 +215,14 @@ impl Program {
         match self {
             Program::JavaProducer => "kafka-producer-perf-test",
             Program::JavaConsumer => "kafka-consumer-perf-test",
+            Program::JavaApplication => "java-application",
             Program::Kcat => "kcat",
         }
+    }
+
+    /// Whether it writes its own records. The others read the preload.
+    pub fn produces(self) -> bool {
+        matches!(self, Program::JavaProducer | Program::JavaApplication)
     }
 }
 

@@ -142,11 +142,14 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
 }
 
 fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
-    let all = [Program::JavaProducer, Program::JavaConsumer, Program::Kcat];
+    let all = [Program::JavaProducer, Program::JavaApplication, Program::JavaConsumer, Program::Kcat];
     let names = [&["none"][..], &all.map(Program::name)].concat();
     let name = r.choice("tool.program", "none", &names, "a stock client makes the load; the last two read the preload")?;
     let records = r.int("tool.records", 500_000, 1..=1 << 36, "records that the stock producer sends")? as u64;
     let json = r.choice("tool.payload", "random", &["random", "json"], "their content")? == "json";
+    if name == Program::JavaApplication.name() && !json {
+        return Err(r.complain("tool.payload", "must be json for java-application"));
+    }
     let config = r.map("tool.config", "settings of the stock client")?;
     let timeout_s = r.u32("tool.timeout_s", 600, 1..=604_800, "its longest run, seconds")?;
     Ok(all.into_iter().find(|program| program.name() == name).map(|program| Tool { program, records, json, config, timeout_s, libs: None }))
@@ -172,7 +175,8 @@ fn check_counted(r: &Reader, program: Option<Program>, is_bulk: bool, preload_by
     }
     let (unused, load): (&[&str], _) = match program {
         None if !is_bulk => return Ok(()),
-        Some(Program::JavaProducer) => (&["topic.count", "preload.", "producers."], "tool.records and tool.config"),
+        Some(Program::JavaApplication) if !r.given().any(|key| key == "load.rate") => return Err(r.complain("load.rate", "must be set")),
+        Some(program) if program.produces() => (&["topic.count", "preload.", "producers."], "tool.records and tool.config"),
         _ if preload_bytes == 0 => return Err(r.complain("preload.bytes", "must be above 0: it is the size of this load")),
         Some(_) => (&["topic.count", "preload.measured", "load.rate", "tool.records", "tool.payload"], "preload.bytes and tool.config"),
         None => (&["load.rate"], "preload.bytes and the producers' keys"),

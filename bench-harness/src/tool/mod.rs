@@ -1,4 +1,4 @@
-//! Stock clients as the load: Kafka's two perf tests and kcat. This file runs one; `words` has their command lines and reads their reports.
+//! Stock clients as the load: Kafka's two perf tests, an application on Java's clients, and kcat. This file runs one; `words` has their command lines and reads their reports.
 
 mod words;
 
@@ -60,6 +60,7 @@ impl<'a> Prepared<'a> {
         if tool.json {
             fs::write(&payloads, words::json_lines(scenario.producers.value_bytes as usize)).map_err(failed)?;
         }
+        fs::write(dir.path().join(words::APPLICATION.0), words::APPLICATION.1).map_err(failed)?;
         let job =
             words::Job { bootstrap: &target.bootstrap(), topic, records, libs: &libs, payloads: &payloads, config: target.client_config() };
         Ok(Prepared { tool, argv: words::argv(scenario, tool, &job), dir })

@@ -8,6 +8,8 @@ use crate::stats::SplitMix64;
 /// Heap and collector as Kafka's scripts choose them. The locale decides how the report writes numbers.
 const JAVA: &str =
     "java -Xmx512M -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -Duser.language=en -Duser.country=US";
+/// Name and text of the program of [`Program::JavaApplication`], which Java compiles when it starts. It lies beside the payloads.
+pub(super) const APPLICATION: (&str, &str) = ("Application.java", include_str!("Application.java"));
 /// Many batches' worth, so that a codec seldom meets a record twice.
 const PAYLOAD_BYTES: usize = 4 << 20;
 
@@ -48,6 +50,15 @@ pub(super) fn argv(scenario: &Scenario, tool: &Tool, job: &Job<'_>) -> Vec<Strin
         return argv;
     }
     add(&format!("{JAVA} -cp"), &job.libs.join("*").display());
+    if tool.program == Program::JavaApplication {
+        let (source, settings) = (job.payloads.with_file_name(APPLICATION.0), job.config.unwrap_or(Path::new("/dev/null")));
+        let rate = scenario.load.rate.unwrap_or(f64::MAX);
+        let words: [&dyn ToString; _] = [&source.display(), &job.bootstrap, &job.topic, &job.records, &rate, &job.payloads.display()];
+        words.into_iter().for_each(|word| add("", word));
+        add("", &settings.display());
+        super::pairs(&tool.config).for_each(|pair| add("", &pair));
+        return argv;
+    }
     if tool.program == Program::JavaProducer {
         add("org.apache.kafka.tools.ProducerPerformance --throughput", &scenario.load.rate.unwrap_or(-1.0));
         if tool.json {
@@ -74,6 +85,7 @@ pub(super) fn report(program: Program, said: &str, bytes: u64, seconds: f64) -> 
     let report = match program {
         Program::Kcat => Some(Report { records: bytes, seconds, ..Report::default() }),
         Program::JavaProducer => said.lines().rev().find_map(producer_line),
+        Program::JavaApplication => said.lines().rev().find_map(application_line),
         Program::JavaConsumer => said.lines().rev().find_map(consumer_line),
     };
     report.filter(|report| report.records > 0 && report.seconds.is_finite() && report.seconds > 0.0)
@@ -84,6 +96,12 @@ fn producer_line(line: &str) -> Option<Report> {
     let records = before(" records sent")?;
     let figures = vec![("tool.mean_ms", before(" ms avg")?), ("tool.p99_ms", before(" ms 99th")?)];
     Some(Report { records: records as u64, seconds: records / before(" records/sec")?, figures, ..Report::default() })
+}
+
+fn application_line(line: &str) -> Option<Report> {
+    let ["received", records, seconds, median, p99] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let figures = vec![("tool.e2e_p50_us", median.parse().ok()?), ("tool.e2e_p99_us", p99.parse().ok()?)];
+    Some(Report { records: records.parse().ok()?, seconds: seconds.parse().ok()?, figures, ..Report::default() })
 }
 
 fn consumer_line(line: &str) -> Option<Report> {
@@ -123,6 +141,7 @@ mod tests {
         assert_eq!(read(Program::JavaProducer, passing), None);
         assert_eq!(read(Program::JavaProducer, &format!("{passing}, 2 ms 50th, 5 ms 95th, 7 ms 99th, 9 ms 99.9th.\n")), Some((500, 2.0)));
         let row = "2026-01-01 10:00:00:000, 2026-01-01 10:00:03:500, 0.68, 0.19, 700, 200.0, 3000, 500, 1.36, 1400.0";
+        assert_eq!(read(Program::JavaApplication, "a warning\nreceived 900 1.5 3100 6020\n"), Some((900, 1.5)));
         assert_eq!(read(Program::JavaConsumer, row), Some((700, 0.5)));
         assert_eq!(read(Program::JavaConsumer, &row.replace("700", "0")), None);
         assert_eq!(read(Program::Kcat, ""), None);
