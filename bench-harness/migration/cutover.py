@@ -81,6 +81,7 @@ class Trial:
                 f"sasl.username={user}\nsasl.password=secret of {user}\n"
             )
         self.migrate = f"migrate --from {mover} --from-config mover -b {importer} -F importer"
+        self.migrate += " --without-users"
 
     def start_kafka(self) -> tuple[str, str, str]:
         """The addresses of broker 1 for the trial, the applications and the migration."""

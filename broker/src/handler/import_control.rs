@@ -33,7 +33,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 
 async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) -> Result<Imports, ApiError> {
     // The controller would refuse even a list, which health and the tools ask for at any level.
-    if let Err(error) = check_feature(&shard.image()) {
+    if let Err(error) = check_feature(&shard.image(), &control) {
         return if control == Control::List { Ok(describe(&shard.image(), 0, &[])) } else { Err(error) };
     }
     if let Control::Begin(begin) = &control {

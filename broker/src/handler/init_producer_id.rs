@@ -31,7 +31,8 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         None => producer_ids::next(shard).await.map(|id| producer(id.get().into(), 0)),
         Some(id) => {
             let current = (request.producer_epoch != -1).then(|| producer(request.producer_id, request.producer_epoch));
-            transaction::producer_after(shard, id, |fresh| Step::Init { timeout_ms: request.transaction_timeout_ms, current, fresh }).await
+            let (timeout_ms, lowest_id) = (request.transaction_timeout_ms, shard.image().imports.own_producers_from);
+            transaction::producer_after(shard, id, |fresh| Step::Init { timeout_ms, current, lowest_id, fresh }).await
         }
     };
     let (id, epoch) = answer.map_or((-1, -1), |producer| (producer.id.get(), producer.epoch.get()));

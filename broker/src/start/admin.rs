@@ -22,7 +22,7 @@ pub use guard::Guard;
 pub use port::{Calls, listen};
 pub use trends::record_trends;
 
-use coreline_dataplane::metrics::registry::{CLUSTER_HEALTH, OPEN_PORTS};
+use coreline_dataplane::metrics::registry::{CLUSTER_HEALTH, MIGRATION_AGE, MIGRATION_STUCK, OPEN_PORTS};
 use coreline_dataplane::metrics::render::{CONTENT_TYPE, Scope, render};
 use coreline_dataplane::metrics::{ProcessFacts, vitals};
 use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
@@ -163,12 +163,17 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
             topics::append(&mut text, shard, scope, &sees).await;
         }
     };
-    let ((), (found, uses)) = futures_lite::future::zip(named, judged(shard, None, |health| health.state())).await;
+    let judging = judged(shard, None, |health| (health.state(), health.copies));
+    let ((), ((found, copies), uses)) = futures_lite::future::zip(named, judging).await;
     coreline_dataplane::metrics::limits::append(&mut text, &uses);
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));
     }
+    MIGRATION_AGE.append_head(&mut text);
+    text.extend(copies.age_ms.map(|ms| format!("{} {}\n", MIGRATION_AGE.name, ms as f64 / 1000.0)));
+    MIGRATION_STUCK.append_head(&mut text);
+    text.extend(copies.causes.iter().map(|cause| format!("{}{{cause=\"{}\"}} 1\n", MIGRATION_STUCK.name, cause.label())));
     if scope != Scope::Brief && has_names {
         coreline_dataplane::telemetry::render::append(&mut text, &shard.telemetry, coreline_dataplane::time::monotonic_us() / 1000, &sees);
     }

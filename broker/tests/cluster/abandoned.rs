@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use crate::CORELINE;
 use crate::backup::{attempt, run, single};
 
-const NOTE: &str = "note: 1 topic locked for an import: t\n";
+const NOTE: &str = "note: 1 topic locked for an import: t; the copy is ";
 const PROBLEM: &str = "problem: 1 topic locked for an import: t; its command has stopped";
 
 /// Waits until all nodes say this, and whether the cluster is healthy.

@@ -33,6 +33,7 @@ mod lag;
 mod latency;
 mod links;
 mod migrate;
+mod migrate_back;
 mod migrate_gaps;
 mod migrate_sources;
 mod migrate_waves;

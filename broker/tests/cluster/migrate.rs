@@ -23,7 +23,7 @@ const SMALL: &str = "--shards 1 --set journal.file.bytes=1048576 --set offsets.t
 /// A single broker.
 pub(crate) struct Side {
     pub(crate) broker: Broker,
-    home: TempDir,
+    pub(crate) home: TempDir,
 }
 
 impl Side {
@@ -31,9 +31,22 @@ impl Side {
         Side::start_in(dir(), options)
     }
 
-    fn start_in(home: TempDir, options: &str) -> Side {
+    pub(crate) fn start_in(home: TempDir, options: &str) -> Side {
         let options = Vec::from_iter(SMALL.split_whitespace().chain(options.split_whitespace()));
         Side { broker: Broker::start(CORELINE, &home.path().join("data"), &options), home }
+    }
+
+    /// Stops the broker, and returns its directory and a copy of that.
+    pub(crate) fn with_snapshot(self) -> [TempDir; 2] {
+        let (Side { broker, home }, snapshot) = (self, dir());
+        broker.stop();
+        assert!(Command::new("cp").arg("-a").arg(home.path().join("data")).arg(snapshot.path()).status().unwrap().success());
+        [home, snapshot]
+    }
+
+    /// Turns authorization on.
+    pub(crate) fn protect(&self) {
+        ["acl mode report", "acl add ANONYMOUS --admin", "acl mode on"].into_iter().for_each(|line| drop(self.ok(line)));
     }
 
     pub(crate) fn feed(&self, line: &str, input: &str) -> Ran {
@@ -141,16 +154,13 @@ fn a_refusal_names_its_cause_and_changes_nothing() {
     target.migrate(&source, "--cancel").fails(1, "no unfinished migration");
     target.migrate(&source, "--exclude t --replicas 2").fails(1, "INVALID_REPLICATION_FACTOR");
     target.migrate(&source, "--exclude t --cutover --fence acl").fails(1, "a source that enforces ACLs");
-    target.transaction("early");
-    target.migrate(&source, "--exclude t").fails(1, "has handed out producer ids");
     assert_eq!(target.ok("topic list"), before);
 }
 
 #[test]
 fn the_acl_fence_waits_for_transactions_is_lifted_on_failure_and_is_not_copied() {
     let (source, target) = (Side::start(""), Side::start(""));
-    let protect = |side: &Side| ["acl mode report", "acl add ANONYMOUS --admin", "acl mode on"].map(|line| side.ok(line));
-    protect(&source);
+    source.protect();
     source.ok("topic create t");
     source.ok("acl add alice --consume t --group g");
     source.ok("acl add ANONYMOUS --deny describe --group hidden");
@@ -158,7 +168,7 @@ fn the_acl_fence_waits_for_transactions_is_lifted_on_failure_and_is_not_copied()
     source.ok("acl remove ANONYMOUS --deny describe --group hidden --execute");
     assert!(target.migrate(&source, "--dry-run").ok().contains("missing users: alice;"));
     target.migrate(&source, CUTOVER).fails(1, "the source enforces ACLs and the target does not");
-    protect(&target);
+    target.protect();
 
     let (acls, mut open, fenced) = (source.ok("acl list"), source.transaction("slow"), format!("{CUTOVER} --fence acl"));
     target.migrate(&source, &format!("{fenced} --cutover-timeout 0")).fails_with(1, &["transaction 'slow' is open", "lifted the fence"]);
@@ -207,10 +217,9 @@ fn changes_of_the_source_are_followed_or_named() {
 
 #[test]
 fn a_source_that_went_back_to_a_snapshot_blocks_the_cutover() {
-    let (Side { broker, home }, target, snapshot) = (Side::start(""), Side::start(""), dir());
-    cli::run(CORELINE, broker.addr, &["topic", "create", "shorter", "longer"], "").ok();
-    broker.stop();
-    assert!(Command::new("cp").arg("-a").arg(home.path().join("data")).arg(snapshot.path()).status().unwrap().success());
+    let (source, target) = (Side::start(""), Side::start(""));
+    source.ok("topic create shorter longer");
+    let [home, snapshot] = source.with_snapshot();
     let source = Side::start_in(home, "");
     source.ok("produce shorter -v lost");
     source.ok("produce longer -v lost --no-idempotence");
@@ -242,16 +251,18 @@ fn a_missed_tombstone_has_its_topic_copied_again() {
 #[test]
 fn a_lost_source_leaves_its_open_transactions_aborted() {
     let (source, target) = (Side::start(""), Side::start(""));
-    source.ok("topic create t");
+    source.ok("topic create t dropped");
     let _open = [source.transaction("one"), source.transaction("two")];
     source.transaction("whole").end(true).unwrap();
     until(|| source.ok("offsets get t"), |ends| ends.contains('4'));
     target.migrate(&source, "--once").ok();
+    source.ok("topic delete dropped");
+    target.migrate(&source, "--once").fails(1, "no longer lists topic 'dropped'");
     let line = format!("migrate --from {} --cutover --source-lost --timeout 5s", source.broker.addr);
     target.feed(&line, "").fails(1, "the source is running");
     source.broker.kill();
-    target.feed(&format!("{line} --dry-run"), "").fails(0, "would abort");
-    target.feed(&line, "").fails_with(0, &["from offset 0", "from offset 1"]);
+    target.feed(&format!("{line} --dry-run"), "").fails_with(0, &["would abort", "old: it has all records that the source had at 2"]);
+    target.feed(&line, "").fails_with(0, &["from offset 0", "from offset 1", "the source had deleted topic 'dropped'"]);
     target.ok("produce t -v new");
     assert_eq!(target.ok("consume t -e"), "whole\nnew\n");
 }

@@ -275,7 +275,7 @@ fn so_it_is_for_a_login_by_token_unless_its_owner_is_a_super_user() {
         let file = login(user, format!(r#"username="{user}" password="the password""#));
         let made: serde_json::Value = serde_json::from_str(&run(&address, format!("token create --json -F {file}"))).unwrap();
         let file = login(user, format!(r#"username={} password={} tokenauth="true""#, made[0]["id"], made[0]["hmac"]));
-        format!("migrate --from {address} --from-config {file} {CUTOVER} --without-acls --fence acl")
+        format!("migrate --from {address} --from-config {file} {CUTOVER} --without-acls --without-users --fence acl")
     });
     for dry_run in ["--dry-run", ""] {
         target.feed(&format!("{of_ann} {dry_run}"), "").fails_with(1, &["no ACL covers topic 't'", "allow User:ann Read"]);

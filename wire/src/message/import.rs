@@ -111,14 +111,20 @@ pub struct Begin {
 /// How imported producer ids are kept apart from those of this cluster, whose batches would otherwise be dropped as duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Producers {
-    /// Batches keep every byte, and the source's producers may go on here. This cluster's ids are moved a billion beyond. If it has
-    /// handed out an id below the bound already, the answer is INVALID_PRODUCER_ID_MAPPING.
+    /// Batches keep every byte, and the source's producers may go on here. A cluster that has handed out no id draws its range beyond the
+    /// bound. One that has answers INVALID_PRODUCER_ID_MAPPING if the source may have handed out the same ids.
     Keep {
-        /// All ids of the source are below this one, except retired ones.
+        /// All ids that the source has handed out are below this one.
         below: i64,
     },
     /// The broker sets [`RETIRED_PRODUCER`] in each id, and renews the batch's checksum. This suits a cluster in use.
     Retire,
+    /// As `Keep`, but a request that begins a run gives the cluster a new range. The caller sees to it that no producer goes on with an
+    /// id of the old range. Needs the feature `safety.version`.
+    Renew {
+        /// As for `Keep`.
+        below: i64,
+    },
 }
 
 /// A topic to import.
@@ -144,7 +150,7 @@ pub struct Imports {
     pub run: Run,
     /// For `List` all closed topics, for `Begin` the named ones in their order, for `Shrink` the old topic and its successor.
     pub topics: Vec<ClosedTopic>,
-    /// The lowest producer id that this cluster has handed out, if any.
+    /// The lowest producer id that this cluster has handed out of its present range, if any.
     pub first_producer_id: Option<i64>,
 }
 
@@ -219,7 +225,7 @@ pub struct Part {
     /// If the log ends elsewhere, nothing is done and [`LogState::is_applied`] is false. `None` only asks for the state.
     pub expected_end: Option<i64>,
     /// Whole batches of any size, markers and empty ones included, with any gaps before and between them. A leader epoch that is not
-    /// below the partition's gives UNKNOWN_LEADER_EPOCH, and a producer id that this cluster may hand out INVALID_PRODUCER_ID_MAPPING.
+    /// below the partition's gives UNKNOWN_LEADER_EPOCH, and a producer id that this cluster has reserved INVALID_PRODUCER_ID_MAPPING.
     #[serde(skip)]
     pub batches: Bytes,
     /// If the log then ends below this offset, an empty batch takes it there: for a gap at the end, and for an empty log that starts late.

@@ -63,7 +63,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::AlterClientQuotas { entries, validate_only } => {
             client_quota::alter_client_quotas(image, entries, *validate_only).map(ControllerResponse::AlterClientQuotas)
         }
-        ControllerRequest::AllocateProducerIds { broker } => producer_id::allocate_block(image, *broker),
+        ControllerRequest::AllocateProducerIds { broker } => producer_id::allocate_block(image, *broker, env.random),
         ControllerRequest::RegisterBroker(registration) => {
             let mut decision = broker::register(image, registration, env.random);
             decision.records.extend(super::security_acls::first_mode(image, env.limits));

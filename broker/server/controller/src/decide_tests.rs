@@ -5,7 +5,7 @@ use coreline_wire::error_code::ErrorCode::{
     self, InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor, InvalidRequest, InvalidTopicException,
     PolicyViolation, TopicAlreadyExists, UnknownTopicId, UnknownTopicOrPartition,
 };
-use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, TopicId};
 
 use super::testing::{Seeded, World, broker_ids};
 use crate::api::*;
@@ -249,14 +249,6 @@ fn topics_are_deleted_by_name_and_by_id_with_their_configuration() {
     assert!(world.create(topic("b_c", 1, 1)).is_ok());
     assert!(world.create(topic("a", 1, 1)).is_ok_and(|topic| topic.id != a));
     assert!(world.topic_config("a").is_empty(), "a new topic does not inherit the old one's configuration");
-}
-
-#[test]
-fn producer_id_blocks_do_not_overlap() {
-    let mut world = World::new();
-    let request = ControllerRequest::AllocateProducerIds { broker: BrokerId::new(1) };
-    assert_eq!(world.submit(&request), ControllerResponse::ProducerIds { first: ProducerId::new(0), len: 1000 });
-    assert_eq!(world.submit(&request), ControllerResponse::ProducerIds { first: ProducerId::new(1000), len: 1000 });
 }
 
 #[test]

@@ -162,6 +162,9 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Less, _) if feature.name == CORELINE && image.imports.last_run > 0 => {
             refuse("older nodes cannot read the metadata once a topic was imported or shrunk".to_owned())
         }
+        (std::cmp::Ordering::Less, _) if feature.name == CORELINE && image.imports.own_producers_from.get() > 0 => {
+            refuse("older nodes cannot read the metadata once the cluster has drawn its range of producer ids".to_owned())
+        }
         (std::cmp::Ordering::Less, _) if [CORELINE, SCHEMA].contains(&feature.name) && !image.schemas.is_unused() => {
             refuse("older nodes cannot read the metadata once the schema registry was used".to_owned())
         }

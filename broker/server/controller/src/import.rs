@@ -12,18 +12,16 @@ use coreline_metadata::{MetadataDelta, MetadataImage, PartitionImage, TopicImage
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicPartition};
 use coreline_wire::message::import::{
-    self, ALL_TEXT_BYTES_MAX, Begin, ClosedTopic, Closure, Control, Imports, Producers, Purpose, RETIRED_PRODUCER, Run, TEXT_BYTES_MAX,
+    self, ALL_TEXT_BYTES_MAX, Begin, ClosedTopic, Closure, Control, Imports, Producers, Purpose, Run, TEXT_BYTES_MAX,
 };
 
 use super::decision::{Decision, Env};
 use super::topic::{self, Taken};
-use super::{partitions, placement};
+use super::{partitions, placement, producer_id};
 use crate::api::{ApiError, NewPartitions, NewTopic};
 
 /// A partition's leader epoch is put this far above its source's, and again when half of that is used up. Clients stop at a lower one.
 const EPOCHS_AHEAD: i32 = 1_000;
-/// The same for producer ids.
-const PRODUCERS_AHEAD: i64 = 1_000_000_000;
 
 type Outcome<T> = Result<T, ApiError>;
 
@@ -71,7 +69,10 @@ pub fn describe(image: &MetadataImage, run: Run, ids: &[TopicId]) -> Imports {
 }
 
 /// The error while older nodes may be in the cluster.
-pub fn check_feature(image: &MetadataImage) -> Outcome<()> {
+pub fn check_feature(image: &MetadataImage, control: &Control) -> Outcome<()> {
+    if matches!(control, Control::Begin(Begin { producers: Producers::Renew { .. }, .. })) {
+        return producer_id::check_level(image);
+    }
     let why = "This needs the feature coreline.version, which comes on once every node is upgraded and running.";
     if image.has_level(feature::CORELINE, 1) { Ok(()) } else { refuse(ErrorCode::UnsupportedVersion, why) }
 }
@@ -96,7 +97,7 @@ struct Draft {
 impl Draft {
     /// Returns the run, and the topics for the answer.
     fn take(&mut self, control: &Control, env: &mut Env<'_>) -> Outcome<(Run, Vec<TopicId>)> {
-        check_feature(&self.image)?;
+        check_feature(&self.image, control)?;
         let (run, done) = match control {
             Control::List => return Ok((0, self.image.imports.closed.keys().copied().collect())),
             Control::PauseCommits { .. } | Control::ResumeCommits { .. } => {
@@ -127,8 +128,8 @@ impl Draft {
         if added > env.limits.partitions_per_request_max {
             return Err(topic::too_many_partitions());
         }
-        if let Producers::Keep { below } = begin.producers {
-            self.avoid_producers(below)?;
+        if let Some(first) = producer_id::range_for(&self.image, begin, env.random)? {
+            self.add(ImportRecord::OwnProducersFrom(first));
         }
         let purpose = Purpose::Import { retires_producers: begin.producers == Producers::Retire };
         let closure = Closure { run, purpose, source: begin.source.clone(), note: String::new() };
@@ -137,24 +138,6 @@ impl Draft {
             self.begin_topic(new, &closure, env).map_err(named)
         });
         Ok((run, ids.collect::<Outcome<_>>()?))
-    }
-
-    /// No shard has a block of ids while none was handed out, so there is none to take back.
-    fn avoid_producers(&mut self, below: i64) -> Outcome<()> {
-        if !(0..RETIRED_PRODUCER / 2).contains(&below) {
-            return refuse(ErrorCode::InvalidRequest, format!("{below} cannot be a bound of producer ids."));
-        }
-        match self.image.first_producer_id() {
-            Some(first) if first.get() < below => {
-                let why = format!("This cluster has handed out producer ids from {first} on, and those of the source reach {below}.");
-                return refuse(ErrorCode::InvalidProducerIdMapping, why);
-            }
-            None if self.image.imports.own_producers_from.get() < below + PRODUCERS_AHEAD / 2 && !planted!(ProducerIdsNotMoved) => {
-                self.add(ImportRecord::OwnProducersFrom(ProducerId::new(below + PRODUCERS_AHEAD)));
-            }
-            _ => {}
-        }
-        Ok(())
     }
 
     fn begin_topic(&mut self, new: &import::NewTopic, closure: &Closure, env: &mut Env<'_>) -> Outcome<TopicId> {

@@ -3,6 +3,7 @@
 //! A shrink has two closed topics. At any time one of them has the public name, and the other a hidden one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use coreline_wire::ids::{ProducerId, TopicId};
@@ -12,12 +13,17 @@ use serde::{Deserialize, Serialize};
 use crate::replay::remove_topic;
 use crate::{ConfigResource, MetadataDelta, MetadataImage, TopicImage};
 
+/// A range of producer ids that begins here or later was drawn at random. Kafka and releases before 0.3.0 count from zero.
+pub const DRAWN_PRODUCERS_MIN: i64 = 1 << 40;
+/// A cluster is taken to hand out no more producer ids than these.
+pub const PRODUCERS_REACH: i64 = 1 << 32;
+
 /// The imports of a cluster. Snapshots store its fields in this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportImage {
     /// The newest run.
     pub last_run: Run,
-    /// Producer ids below this one belong to the source of an import. This cluster has handed out none of them.
+    /// Where this cluster's range of producer ids begins. It only rises, and no id below it is handed out any more.
     pub own_producers_from: ProducerId,
     /// The closed topics.
     pub closed: BTreeMap<TopicId, Closure>,
@@ -84,7 +90,14 @@ impl MetadataImage {
         self.topic(id).is_none() && self.removed_topics.may_contain(id)
     }
 
-    /// The lowest producer id that this cluster has handed out.
+    /// The producer ids that no imported batch may have, because a producer of this cluster could be taken for that batch's.
+    pub fn reserved_producer_ids(&self) -> Range<i64> {
+        let (first, next) = (self.imports.own_producers_from.get(), self.next_producer_id.get());
+        // No other cluster hands out the ids of a drawn range, so a batch with a used one is this cluster's own that returns.
+        (if first < DRAWN_PRODUCERS_MIN { first } else { next })..next.saturating_add(PRODUCERS_REACH)
+    }
+
+    /// The lowest producer id that this cluster has handed out of its present range.
     pub fn first_producer_id(&self) -> Option<ProducerId> {
         Some(self.imports.own_producers_from).filter(|first| *first < self.next_producer_id)
     }

@@ -9,6 +9,7 @@ use coreline_wire::message::import::{
 };
 use coreline_wire::record::BatchBuilder;
 use coreline_wire::{ApiKey, ErrorCode, TopicId, TopicPartition};
+use kafka_protocol::messages::InitProducerIdRequest;
 use uuid::Uuid;
 
 use super::asking::{Client, commit, coreline, everything, fetch, ok, protected, rule};
@@ -49,13 +50,15 @@ fn an_import_obeys_one_run_of_an_operator() {
     let [earlier, run] = [(); 2].map(|()| control(admin, &begin("kafka", keep)).unwrap().run);
     assert_eq!(control(admin, &begin("another", keep)), Err(ErrorCode::TopicAlreadyExists));
     assert_eq!(append(app, run, 0, at(7)), Err(ErrorCode::ClusterAuthorizationFailed));
+    let fresh = |client: &mut Client| *client.call(4, &InitProducerIdRequest::default().with_transactional_id(None)).producer_id;
+    let own = fresh(admin);
     for (why, run, end, batch, expected) in [
         ("an earlier run", earlier, 0, at(7), Err(ErrorCode::ProducerFenced)),
         ("after a gap", run, 0, at(7), Ok(8)),
         ("another end", run, 0, at(20), Ok(8)),
         ("below the end", run, 8, at(7), Err(ErrorCode::InvalidRecord)),
         ("an epoch of the future", run, 8, at(8).leader_epoch(1_005), Err(ErrorCode::UnknownLeaderEpoch)),
-        ("an id of this cluster", run, 8, at(8).producer(1_000_000_010, 0, 0), Err(ErrorCode::InvalidProducerIdMapping)),
+        ("a coming id of this cluster", run, 8, at(8).producer(own + 5_000, 0, 0), Err(ErrorCode::InvalidProducerIdMapping)),
     ] {
         assert_eq!(append(admin, run, end, batch), expected, "{why}");
     }
@@ -68,14 +71,14 @@ fn an_import_obeys_one_run_of_an_operator() {
 
     ok(broker.addr, "produce t -v own");
     ok(broker.addr, "topic delete t");
-    assert_eq!(control(admin, &begin("kafka", Producers::Keep { below: 1 << 40 })), Err(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(control(admin, &begin("kafka", Producers::Keep { below: own + 5_000 })), Err(ErrorCode::InvalidProducerIdMapping));
     let run = control(admin, &begin("backup", Producers::Retire)).unwrap().run;
     assert_eq!(append(admin, run, 0, at(0).producer(3, 0, 0)), Ok(1));
     let stored = admin.call(12, &fetch("t", Uuid::nil())).responses[0].partitions[0].records.clone().unwrap();
     assert_eq!(coreline_wire::record::BatchHeader::parse(&stored).unwrap().producer_id, 3 | import::RETIRED_PRODUCER);
     broker.stop();
     let changes = events(&audit, "change", &["action", "name"]);
-    for change in ["move-producer-ids | 1000000010", "close-topic | t", "import-records | run 2", "open-topic | t"] {
+    for change in [&*format!("move-producer-ids | {own}"), "close-topic | t", "import-records | run 2", "open-topic | t"] {
         assert!(changes.iter().any(|line| line == change), "{change} in {changes:?}");
     }
 }

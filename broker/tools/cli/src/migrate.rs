@@ -28,6 +28,9 @@ pub struct MigrateArgs {
     /// Delete the unfinished copy from this cluster.
     #[arg(long, conflicts_with_all = ["once", "verify", "cutover"])]
     cancel: bool,
+    /// Remove the ACLs of --fence acl from the source, so that it takes writes again. Needs no target.
+    #[arg(long, conflicts_with_all = ["once", "verify", "cutover", "cancel"])]
+    unfence: bool,
     /// Only these topics, by name or with * and ?; repeatable [default: all].
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', alias = "topics")]
     topic: Vec<String>,
@@ -46,6 +49,9 @@ pub struct MigrateArgs {
     /// Copy no ACLs, and cut over even if only the source enforces ACLs.
     #[arg(long)]
     without_acls: bool,
+    /// Give the target a new range of producer ids, if its own overlap with the source's. Restart its producers before the cutover.
+    #[arg(long, conflicts_with_all = ["cancel", "unfence", "source_lost"])]
+    new_producer_ids: bool,
     #[command(flatten)]
     source: Source,
     /// Also copy and follow this schema registry, with its ids. Its login is basic.auth.user.info of --from-config.
@@ -54,7 +60,7 @@ pub struct MigrateArgs {
     /// Go on without something of that registry that cannot be copied, by the name that the command printed; repeatable.
     #[arg(long, value_name = "NAME", requires = "from_registry", help_heading = "Source")]
     skip_schema: Vec<String>,
-    /// When the source has come to rest, unlock the topics here. There is no way back.
+    /// When the source has come to rest, unlock the topics here. The source gets none of their later records.
     #[arg(long, help_heading = CUTOVER)]
     cutover: bool,
     /// How to stop the source's producers [default: you stop them].
@@ -63,6 +69,9 @@ pub struct MigrateArgs {
     /// Cut over even if the target gives a permission for these topics that the source does not give.
     #[arg(long, help_heading = CUTOVER)]
     keep_rights: bool,
+    /// Cut over even if users have a password only on the source.
+    #[arg(long, help_heading = CUTOVER)]
+    without_users: bool,
     /// Shell command that cuts the clients off from the source, but not this host.
     #[arg(long, value_name = "COMMAND", requires = "cutover", help_heading = CUTOVER)]
     fence_command: Option<String>,
@@ -107,10 +116,13 @@ pub(crate) fn run(args: &MigrateArgs) -> Result<(), Failure> {
         once: args.once,
         verify: args.verify,
         cancel: args.cancel,
+        unfence: args.unfence,
         replicas: args.replicas,
         rate: args.rate,
         keep_local: args.keep_local,
         without_acls: args.without_acls,
+        without_users: args.without_users,
+        new_producer_ids: args.new_producer_ids,
         from_registry: args.from_registry.as_ref().map(|url| args.source.registry(url, to.timeout)).transpose()?,
         skip_schema: args.skip_schema.clone(),
         cutover: args.cutover,

@@ -1,11 +1,12 @@
-//! The rules of health for topics that are closed to clients: a note while their command runs, and a problem once it has left. Pure.
+//! The rules of health for topics that are closed to clients: a note while their command runs, and a problem once it has left or is stuck. Pure.
 
 use std::collections::BTreeMap;
 
 use coreline_text::figures::count;
+use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Closure, Purpose, Run};
-use serde::Deserialize;
 
+use super::copies::{Cause, Copies, Hold, Note, show_age};
 use super::judge::{condition, shown};
 use super::{Facts, Finding, Symptom};
 
@@ -19,10 +20,12 @@ pub const ANY_RUN: Run = 0;
 const NAMED_MAX: usize = 5;
 
 /// A topic that is closed to clients.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Closed {
     work: Work,
     run: Run,
+    /// Empty but for a migration.
+    note: Note,
 }
 
 /// What a topic is closed for.
@@ -46,60 +49,82 @@ enum Command {
     InOrder,
 }
 
-/// The field of a migration's note that health reads.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct MigrationNote {
-    is_running: bool,
-}
-
 /// The findings about closed topics.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     pub(super) problems: Vec<Finding>,
     pub(super) unknown: Vec<Finding>,
     pub(super) notes: Vec<Finding>,
+    pub(super) copies: Copies,
 }
 
 impl Closed {
     /// From the metadata.
     pub fn of(closure: &Closure) -> Closed {
+        let mut note = Note::default();
         let work = match closure.purpose {
             Purpose::ShrinkTo(_) | Purpose::ShrinkFrom(_) => Work::Shrink,
             Purpose::Import { .. } if closure.source.starts_with(RESTORE_SOURCE) => Work::Restore,
             Purpose::Import { .. } if closure.source.starts_with(TIER_RESTORE_SOURCE) => Work::TierRestore,
             Purpose::Import { .. } => {
-                let note: MigrationNote = serde_json::from_str(&closure.note).unwrap_or_default();
+                note = serde_json::from_str(&closure.note).unwrap_or_default();
                 if note.is_running { Work::Migration } else { Work::RestingMigration }
             }
         };
-        Closed { work, run: closure.run }
+        Closed { work, run: closure.run, note }
     }
 }
 
+/// The topics of one finding.
+#[derive(Default)]
+struct Alike<'a> {
+    names: Vec<&'a str>,
+    /// The run whose copy is the oldest.
+    oldest: Option<&'a Note>,
+}
+
 pub(super) fn judge(facts: &Facts) -> Findings {
-    let mut alike: BTreeMap<(Command, Work), Vec<&str>> = BTreeMap::new();
-    for (name, closed) in &facts.closed {
-        alike.entry((command_of(facts, *closed), closed.work)).or_default().push(shown(facts, name));
-    }
+    let mut runs: BTreeMap<Run, Note> = BTreeMap::new();
+    facts.closed.values().for_each(|closed| runs.entry(closed.run).or_default().merge(&closed.note));
     let mut verdict = Findings::default();
-    for ((command, work), names) in alike {
+    let mut all: BTreeMap<(Command, Work, Option<Cause>), Alike<'_>> = BTreeMap::new();
+    for (name, closed) in &facts.closed {
+        let (command, note) = (command_of(facts, closed), &runs[&closed.run]);
+        let cause = match (closed.work, command) {
+            (Work::Migration, Command::Gone) => Some(Cause::Command),
+            (Work::Migration, _) => note.hold(facts.now_ms).map(|hold| hold.cause),
+            _ => None,
+        };
+        verdict.copies.causes.extend(cause);
+        verdict.copies.age_ms = verdict.copies.age_ms.max(note.age_ms(facts.now_ms));
+        let alike = all.entry((command, closed.work, cause)).or_default();
+        alike.names.push(shown(facts, name));
+        alike.oldest = alike.oldest.filter(|oldest| oldest.copied_ms <= note.copied_ms).or(Some(note));
+    }
+    for ((command, work, cause), Alike { names, oldest }) in all {
         let topics = count(names.len(), "topic");
         let more = if names.len() > NAMED_MAX { ", ..." } else { "" };
         let what = format!("{topics} locked for {}: {}{more}", work.noun(), names[..names.len().min(NAMED_MAX)].join(", "));
-        match command {
-            Command::Gone => verdict.problems.push(Symptom::ClosedTopic.finding(format!("{what}; its command has stopped"), work.remedy())),
-            Command::Unseen => {
-                let what = format!("{what}; not every node reports whether its command still runs");
-                verdict.unknown.push(Symptom::ClosedTopic.finding(what, format!("if it has stopped, {}", work.remedy())));
+        let copy = oldest.filter(|_| matches!(work, Work::Migration | Work::RestingMigration));
+        let age = copy.map_or_else(String::new, |copy| format!("; {}", show_age(copy.copied_ms, facts.now_ms)));
+        let finding = |state: &str, next: &str| Symptom::ClosedTopic.finding(format!("{what}{state}{age}"), next);
+        match (command, cause.and(copy).and_then(|copy| copy.hold(facts.now_ms))) {
+            (Command::Gone, _) => verdict.problems.push(finding("; its command has stopped", work.remedy())),
+            (_, Some(Hold { cause, why })) => {
+                let why = if facts.hides_holds { cause.label().to_owned() } else { harmless(&why) };
+                verdict.problems.push(finding(&format!("; its command is stuck ({why})"), cause.remedy()));
             }
-            Command::InOrder => verdict.notes.push(Symptom::ClosedTopic.finding(what, work.outlook())),
+            (Command::Unseen, None) => {
+                let next = format!("if it has stopped, {}", work.remedy());
+                verdict.unknown.push(finding("; not every node reports whether its command still runs", &next));
+            }
+            (Command::InOrder, None) => verdict.notes.push(finding("", work.outlook())),
         }
     }
     verdict
 }
 
-fn command_of(facts: &Facts, closed: Closed) -> Command {
+fn command_of(facts: &Facts, closed: &Closed) -> Command {
     if closed.work == Work::RestingMigration || closed.run > facts.last_run {
         return Command::InOrder;
     }
@@ -193,7 +218,30 @@ mod tests {
     fn a_migration_at_rest_needs_no_command() {
         for note in ["", r#"{"from": []}"#, r#"{"is_running": false}"#] {
             let health = health::judge(&facts(IMPORT, "cluster c", note, Some(&[])));
-            assert!(health.healthy && health.notes.iter().any(|note| note.what.ends_with("for an import: t")), "{health:?}");
+            assert!(
+                health.healthy && health.notes.iter().any(|note| note.what.ends_with("t; the age of the copy is not known")),
+                "{health:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_newest_note_of_a_run_tells_the_age_and_the_hold_of_all_its_topics() {
+        let hold = r#"{"cause": "Source", "why": "source: no leader of 'secret'"}"#;
+        for (hold, now_ms, hides_holds, causes, end) in [
+            ("null", 101_000, false, &[][..], "t, u; the copy is less than 10 s old"),
+            (hold, 130_000, false, &[Cause::Source], "stuck (source: no leader of 'secret'); the copy is 30 s old"),
+            (hold, 130_000, true, &[Cause::Source], "stuck (source); the copy is 30 s old"),
+            ("null", 400_000, false, &[Cause::Command], "it has said nothing for 5 min); the copy is 5 min old"),
+        ] {
+            let note = format!(r#"{{"is_running": true, "copied_ms": 100000, "pulse": {{"at_ms": 100000, "hold": {hold}}}}}"#);
+            let mut all = Facts { now_ms, hides_holds, ..facts(IMPORT, "cluster c", &note, Some(&[RUN])) };
+            let older = facts(IMPORT, "cluster c", r#"{"is_running": true, "copied_ms": 0}"#, None);
+            all.closed.insert("u".into(), older.closed["t"].clone());
+            let health = health::judge(&all);
+            assert_eq!(health.copies, Copies { age_ms: Some(now_ms - 100_000), causes: causes.iter().copied().collect() });
+            let findings = if causes.is_empty() { &health.notes } else { &health.problems };
+            assert!(health.healthy == causes.is_empty() && findings.iter().any(|one| one.what.ends_with(end)), "{health:?}");
         }
     }
 

@@ -60,6 +60,7 @@ pub fn judge(facts: &Facts) -> Health {
         problems,
         unknown,
         refused: false,
+        copies: closed.copies,
         io: io_modes::nodes(facts),
         notes: notes
             .into_iter()

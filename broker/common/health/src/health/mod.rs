@@ -5,6 +5,7 @@
 
 pub mod clocks;
 mod closed;
+pub mod copies;
 mod defaults;
 mod denials;
 mod io_modes;
@@ -115,6 +116,10 @@ pub struct Facts {
     pub closed: BTreeMap<String, Closed>,
     /// The newest run of an import or a shrink before the nodes were asked. Their reports cannot name a later one.
     pub last_run: Run,
+    /// The time of the node that judges, in milliseconds since 1970.
+    pub now_ms: i64,
+    /// The client may not describe every topic, and the reason for which a migration is stuck can name any.
+    pub hides_holds: bool,
     /// Topics that count, but must not be named.
     pub hidden: BTreeSet<String>,
     /// The defaults that decide which records stay, and in which the nodes differ.
@@ -287,6 +292,9 @@ pub struct Health {
     pub refused: bool,
     /// The nodes that have told their I/O mode, by that mode.
     pub io: BTreeMap<String, Vec<i32>>,
+    /// For the metrics.
+    #[serde(skip)]
+    pub copies: copies::Copies,
 }
 
 impl Health {

@@ -39,7 +39,7 @@ fn refuse(error: ErrorCode) -> Decision {
 /// Decides one step. `moment` is what a permit gets.
 pub(super) fn decide(value: Option<&Value>, step: &Step, moment: Moment, now_ms: i64) -> Decision {
     match (step, value) {
-        (&Step::Init { timeout_ms, current, fresh }, _) => init(value, current, fresh, timeout_ms, now_ms),
+        (&Step::Init { timeout_ms, current, lowest_id, fresh }, _) => init(value, current, lowest_id, fresh, timeout_ms, now_ms),
         (_, None) => refuse(ErrorCode::InvalidProducerIdMapping),
         // It has been told its next producer id, which counts when the markers are written.
         (Step::Add { producer, .. } | Step::End { producer, .. }, Some(value))
@@ -71,7 +71,14 @@ pub(super) fn needs_proof(value: Option<&Value>, step: &Step, response: &Respons
     }
 }
 
-fn init(value: Option<&Value>, current: Option<Producer>, fresh: Option<ProducerId>, timeout_ms: i32, now_ms: i64) -> Decision {
+fn init(
+    value: Option<&Value>,
+    current: Option<Producer>,
+    lowest_id: ProducerId,
+    fresh: Option<ProducerId>,
+    timeout_ms: i32,
+    now_ms: i64,
+) -> Decision {
     let empty = |producer, last_epoch, previous_id| {
         let value = Value { last_epoch, previous_id, ..Value::empty(producer, timeout_ms, now_ms) };
         Decision::Write(value, Some(Response::Producer(producer)))
@@ -97,7 +104,7 @@ fn init(value: Option<&Value>, current: Option<Producer>, fresh: Option<Producer
     match value.state {
         State::Ongoing => Decision::Write(fence(value, now_ms), None),
         _ if is_behind && epoch <= LAST_EPOCH => empty(value.producer, last_epoch, value.previous_id),
-        _ if epoch >= LAST_EPOCH => anew(last_epoch, id),
+        _ if epoch >= LAST_EPOCH || current.is_none() && id < lowest_id => anew(last_epoch, id),
         _ => empty(Producer { id, epoch: next(epoch) }, last_epoch, value.previous_id),
     }
 }

@@ -32,6 +32,8 @@ pub enum Step {
         timeout_ms: i32,
         /// What it was until now, if it is not a new instance (KIP-360).
         current: Option<Producer>,
+        /// The cluster has given up the producer ids below this one, so a new instance does not inherit such an id.
+        lowest_id: ProducerId,
         /// A producer id that was never used, after `NeedsProducerId`.
         fresh: Option<ProducerId>,
     },

@@ -106,7 +106,7 @@ fn step(words: &[&str], fresh: Option<ProducerId>) -> Step {
     match *words {
         ["init", current, ref timeout @ ..] => {
             let timeout_ms = timeout.first().map_or(10_000, |ms| ms.parse().unwrap());
-            Step::Init { timeout_ms, current: (current != "new").then(|| producer(current)), fresh }
+            Step::Init { timeout_ms, current: (current != "new").then(|| producer(current)), lowest_id: ProducerId::new(0), fresh }
         }
         [verb @ ("add" | "verify"), by, ref partitions @ ..] => Step::Add {
             producer: producer(by),

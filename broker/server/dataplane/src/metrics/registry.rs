@@ -428,6 +428,10 @@ specs! {
         PARTITION_LAGS_LEFT_OUT: Gauge = "coreline_consumergroup_partition_lags_left_out",
         /// 1 for the state in which this node finds the cluster: healthy, not_healthy or unknown. /cluster/health says why.
         CLUSTER_HEALTH: Gauge = "coreline_cluster_health",
+        /// Age of the oldest migrated copy that has once caught up.
+        MIGRATION_AGE: Gauge = "coreline_migration_age_seconds",
+        /// 1 while a migration is stuck, by cause: source, target, refusal or command.
+        MIGRATION_STUCK: Gauge = "coreline_migration_stuck",
         /// Time until the first certificate of a listener's chain or truststore expires, by listener.
         CERTIFICATE_LEFT: Gauge = "coreline_tls_certificate_left_seconds",
         /// 1 if a listener's files have changed but cannot be used, so that it keeps the old certificates, by listener.

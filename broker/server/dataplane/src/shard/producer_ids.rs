@@ -10,7 +10,8 @@ use crate::controller::{ControllerRequest, ControllerResponse};
 pub async fn next(shard: &Shard) -> Result<ProducerId, ErrorCode> {
     loop {
         let taken = shard.producer_ids.borrow_mut().take();
-        if let Some(id) = taken {
+        // A block of a range that the cluster has given up is replaced.
+        if let Some(id) = taken.filter(|id| *id >= shard.image().imports.own_producers_from) {
             return Ok(id);
         }
         // The wait for a controller would hold the client here, although another node may have an id for it.

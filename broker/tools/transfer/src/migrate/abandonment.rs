@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use coreline_client::metadata::Topics;
 use coreline_client::{Cluster, Settings, named};
+use coreline_health::health::copies::show_age;
 use coreline_reports::now_ms;
+use coreline_text::dates::show_time;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::TopicPartition;
@@ -100,6 +102,7 @@ pub(super) fn run(
     if let Some(registry) = registry.as_mut().filter(|_| !args.dry_run) {
         registry.finish_alone(target, true)?;
     }
+    tell_age(memo::copied_ms(&ledger.copies, &chosen));
     open(args, target, &chosen)?;
     if args.dry_run {
         return conclude(out, "would be opened", &names, &format!("would open {}", names.join(", ")));
@@ -107,6 +110,11 @@ pub(super) fn run(
     conclude(out, "open", &names, &format!("the target now serves {topics}; what was not copied is lost"))?;
     cutover::switch(args)?;
     if selection.is_all() { ledger.delete(target) } else { Ok(()) }
+}
+
+fn tell_age(copied_ms: Option<i64>) {
+    let until = copied_ms.filter(|ms| *ms > 0).map(|ms| format!(": it has all records that the source had at {}", show_time(ms)));
+    note!("{}{}", show_age(copied_ms, now_ms()), until.unwrap_or_default());
 }
 
 /// The removal of the rules that the migration has brought.
@@ -167,6 +175,9 @@ fn open(args: &Options, target: &mut Cluster, topics: &[ClosedTopic]) -> Outcome
             "warning: topic '{}' was copied across a gap and not compared, so keys that the source deleted may have values",
             harmless(&topic.name)
         );
+    }
+    for name in topics.iter().filter(|topic| Memo::of(topic).is_gone).map(|topic| harmless(&topic.name)) {
+        note!("warning: the source had deleted topic '{name}', and its copy is opened too; `coreline topic delete {name}` removes it");
     }
     // A new run, so that no command that still follows appends behind the markers.
     let same = topics.iter().map(|topic| NewTopic {

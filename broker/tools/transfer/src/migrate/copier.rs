@@ -12,12 +12,15 @@ use coreline_client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
 use coreline_client::metadata::{Metadata, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition, named};
+use coreline_health::health::copies::Pulse;
 use coreline_reports::now_ms;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
 use uuid::Uuid;
 
+use super::plan::RENEW_PRODUCERS;
+use super::progress::Progress;
 use super::survey::Clusters;
 use super::track::{Step, Track, truncated};
 use super::trouble::{OnSide, Outcome, Trouble};
@@ -44,6 +47,7 @@ pub(super) struct Board {
     pub(super) rate: Option<u64>,
     /// The latest error, until the main thread takes it.
     pub(super) trouble: Option<Trouble>,
+    pub(super) progress: Progress,
     /// The source's brokers. Their places here, which never change, give them their threads.
     nodes: Vec<i32>,
     held_bytes: usize,
@@ -66,6 +70,12 @@ impl Board {
         }
     }
 
+    /// The time up to which the source is copied, and what holds the copy up.
+    pub(super) fn look(&mut self) -> (i64, Pulse) {
+        let pulse = self.progress.look(&self.tracks, now_ms());
+        (self.progress.copied_ms, pulse)
+    }
+
     fn led_by(&self, node: i32) -> impl Iterator<Item = (&Partition, &Track)> {
         self.tracks.iter().filter(move |(_, track)| track.leader == node && track.stopped.is_none() && track.lacks_marker_of.is_none())
     }
@@ -76,6 +86,7 @@ impl Board {
     }
 
     fn report(&mut self, trouble: Trouble) {
+        self.progress.fail(&trouble.to_string(), now_ms());
         if matches!(self.trouble, None | Some(Trouble::Passing(_))) {
             self.trouble = Some(trouble);
         }
@@ -121,6 +132,12 @@ pub(super) struct Copier {
 impl Copier {
     pub(super) fn board(&self) -> MutexGuard<'_, Board> {
         self.shared.board()
+    }
+
+    /// [`Board::look`] for another thread.
+    pub(super) fn looker(&self) -> impl Fn() -> (i64, Pulse) + Send + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || shared.board().look()
     }
 
     /// Starts the threads that are missing.
@@ -342,6 +359,9 @@ impl Worker<'_> {
                 Err(Refusal { code, message }) if code.is_retriable() && code != ErrorCode::CorruptMessage => {
                     track.copy = None;
                     outcome = Err(ClientError::kafka(code.code(), Some(&message), named(partition)));
+                }
+                Err(Refusal { code: ErrorCode::InvalidProducerIdMapping, message }) => {
+                    track.stopped = Some(format!("the target refuses its batches: {message}; {RENEW_PRODUCERS}"));
                 }
                 Err(Refusal { code, message }) => track.stopped = Some(format!("the target refuses its batches: {code}: {message}")),
             }

@@ -17,7 +17,7 @@ use super::migration::{Migration, TICK};
 use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::verify::Verifier;
-use super::{Options, Reporter, conclude, fence, plan, protection};
+use super::{Options, Reporter, conclude, fence, plan, protection, users};
 use crate::groups::{Groups, open_offsets, queues};
 use crate::import::Importer;
 use crate::pause;
@@ -67,8 +67,8 @@ pub(super) fn run(migration: Migration<'_>, out: &mut dyn Reporter) -> Outcome<(
     migration.persist(|migration| migration.clusters.target.import_control(&promote).on_target()).inspect_err(|_| {
         note!("the topics may be open already: keep the source's clients shut out, and run the same command again");
     })?;
-    let Migration { mut clusters, survey, copier, .. } = migration;
-    drop(copier);
+    let Migration { mut clusters, survey, copier, bulletin, .. } = migration;
+    drop((copier, bulletin));
     let (topics, seconds) = (count(survey.copied.len(), "topic"), began.elapsed().as_secs_f32());
     let printed = conclude(out, "open", &survey.names(), &format!("cut over in {seconds:.1} s: the target now serves {topics}"));
     let switched = switch(args);
@@ -158,7 +158,7 @@ impl Cutover<'_> {
         if migration.args.verify {
             self.verifier.check(&mut migration.clusters, &migration.survey.copied)?;
         }
-        migration.producers = plan::producers(&mut migration.clusters.source)?;
+        migration.producers = plan::producers(migration.args, &mut migration.clusters.source)?;
         migration.announce(&migration.survey.copied.clone())?;
         migration.write_groups(self.standing.groups.clone(), true)?;
         migration.sync_settings()?;
@@ -170,6 +170,9 @@ impl Cutover<'_> {
         }
         let guarded = protection::guarded(&mut migration.clusters.source, migration.survey.names()).on_source()?;
         if let Some(why) = protection::exposure(migration.args, guarded, &mut migration.clusters.target, &[])? {
+            return Err(Trouble::failed(why));
+        }
+        if let Some(why) = users::obstacle(migration.args, &mut migration.clusters)? {
             return Err(Trouble::failed(why));
         }
         let repeats = queues::warnings(&self.standing.groups);

@@ -43,6 +43,7 @@ impl Migration<'_> {
                 *tries += 1;
                 self.say_once(format!("{why}; the source compacted it faster than it was copied, so the topic is copied again"));
                 self.forget(name);
+                self.copier.board().progress.restart();
                 self.clusters.target.import_control(&Control::Cancel { run: self.run, topics: vec![id] }).on_target()?;
                 return self.sync_topics();
             }

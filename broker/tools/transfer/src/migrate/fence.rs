@@ -6,15 +6,17 @@
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
-use coreline_client::{Cluster, Settings, Stop};
+use coreline_client::{ClientError, Cluster, Settings, Stop};
 use coreline_reports::rights;
 use coreline_text::figures::count;
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
+use super::survey::Survey;
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{Options, lockout};
+use super::{Options, Reporter, conclude, lockout};
 use crate::rules::protection::Guard;
-use crate::{checks, rules};
+use crate::selection::Selection;
+use crate::{checks, rules, some_of};
 
 const TWIN: &str = "User:coreline-migrate-fence";
 
@@ -66,13 +68,48 @@ pub(super) fn lift_leftovers(source: &mut Cluster, topics: &[String]) -> Outcome
 
 /// Removes the fence of these topics, whichever command has set it.
 fn lift_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
-    let present = rules::acls(source).on_source()?.unwrap_or_default();
-    let fenced = Vec::from_iter(topics.iter().filter(|topic| present.contains(&denial(TWIN, topic))));
-    for principal in [EVERYBODY, TWIN] {
-        rights::delete(source, &Vec::from_iter(fenced.iter().map(|topic| denial(principal, topic)))).on_source()?;
-    }
+    let topics = BTreeSet::from_iter(topics.iter().map(String::as_str));
+    let fenced = fenced(source, |topic| topics.contains(topic)).on_source()?;
+    remove(source, &fenced)?;
     if !fenced.is_empty() {
         note!("lifted the fence of {} on the source", count(fenced.len(), "topic"));
+    }
+    Ok(())
+}
+
+/// `--unfence`, which needs no target.
+pub(super) fn unfence(args: &Options, selection: &Selection, from: Settings, out: &mut dyn Reporter) -> Outcome<()> {
+    let mut source = Cluster::connect(from).on_source()?;
+    let fenced = fenced(&mut source, |topic| selection.has(topic)).on_source()?;
+    let topics = format!("{} on the source: {}", count(fenced.len(), "topic"), some_of(&fenced));
+    if fenced.is_empty() {
+        return conclude(out, "unchanged", &fenced, "the source has no fence of ACLs for these topics; undo a --fence-command yourself");
+    }
+    if args.dry_run {
+        return conclude(out, "would be unfenced", &fenced, &format!("would lift the fence of {topics}"));
+    }
+    remove(&mut source, &fenced)?;
+    note!("the source takes writes again; it lacks the records and group offsets that the target has got since a cutover");
+    conclude(out, "unfenced", &fenced, &format!("lifted the fence of {topics}"))
+}
+
+/// Says so if the target, as a former source, still denies writes to topics that are coming back.
+pub(super) fn leftover(target: &mut Cluster, survey: &Survey) -> Outcome<Option<String>> {
+    let fenced = fenced(target, |topic| survey.copies(topic)).on_target()?;
+    let next = "before the cutover, run `coreline migrate --unfence` with the target as --from";
+    Ok((!fenced.is_empty()).then(|| format!("the fence of an earlier cutover denies writes to {} on the target; {next}", some_of(&fenced))))
+}
+
+/// The wanted topics that have the fence, or had it when they were deleted.
+fn fenced(cluster: &mut Cluster, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<String>, ClientError> {
+    let twins = rules::acls(cluster)?.into_iter().flatten().filter(|acl| *acl == denial(TWIN, &acl.name));
+    Ok(twins.map(|twin| twin.name).filter(|topic| is_wanted(topic)).collect())
+}
+
+/// The twins go last, so that a command which is cut short can be repeated.
+fn remove(source: &mut Cluster, fenced: &[String]) -> Outcome<()> {
+    for principal in [EVERYBODY, TWIN] {
+        rights::delete(source, &Vec::from_iter(fenced.iter().map(|topic| denial(principal, topic)))).on_source()?;
     }
     Ok(())
 }

@@ -1,6 +1,9 @@
 //! `Memo`: what a migration remembers in the note of a closed topic, as JSON.
 
+use std::collections::BTreeMap;
+
 use coreline_client::Settings;
+use coreline_health::health::copies::Pulse;
 use coreline_wire::message::import::ClosedTopic;
 use serde::{Deserialize, Serialize};
 
@@ -19,9 +22,18 @@ pub(super) struct Memo {
     /// Whether the copy may have passed a gap that no comparison has settled. Earlier releases did not tell.
     pub(super) has_doubts: Option<bool>,
     /// Rules that an earlier release has added to the target. They become the first marks of the ledger.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) rules: Vec<Mark>,
-    /// A command has begun, and has not ended in good order. `health/closed.rs` reads this field.
+    /// The source no longer had the topic when a command last looked.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_gone: bool,
+    /// A command has begun, and has not ended in good order. `health/copies.rs` reads this field and the next two.
     pub(super) is_running: bool,
+    /// All topics of the run have what the source had at this time; 0 if they have never caught up.
+    pub(super) copied_ms: Option<i64>,
+    /// In the note of one topic of a command that runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pulse: Option<Pulse>,
 }
 
 impl Memo {
@@ -32,6 +44,16 @@ impl Memo {
     pub(super) fn note(&self) -> String {
         serde_json::to_string(self).expect("a memo is plain data")
     }
+}
+
+/// The time up to which all chosen copies have what the source had; `None` if that is not known. The newest note of each run counts.
+pub(super) fn copied_ms<'a>(all: &[ClosedTopic], chosen: impl IntoIterator<Item = &'a ClosedTopic>) -> Option<i64> {
+    let mut runs = BTreeMap::new();
+    for copy in all {
+        let newest = runs.entry(copy.state.run).or_insert(None);
+        *newest = Memo::of(copy).copied_ms.max(*newest);
+    }
+    chosen.into_iter().map(|copy| *runs.get(&copy.state.run)?).min().flatten()
 }
 
 /// See [`Memo::protection`].

@@ -12,8 +12,9 @@ use coreline_text::visible::harmless;
 use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
+use super::bulletin::Bulletin;
 use super::copier::Copier;
-use super::memo::Memo;
+use super::memo::{self, Memo};
 use super::mirror::Mirror;
 use super::registry::Follower;
 use super::survey::{Clusters, Survey, start_over};
@@ -50,6 +51,7 @@ pub(super) struct Migration<'a> {
     pub(super) run: Run,
     pub(super) producers: Producers,
     pub(super) copier: Copier,
+    pub(super) bulletin: Bulletin,
     pub(super) mirror: Mirror,
     pub(super) registry: Option<Follower>,
     pub(super) meter: Meter,
@@ -75,14 +77,18 @@ pub(super) struct Migration<'a> {
 impl<'a> Migration<'a> {
     /// Takes the topics over from any earlier command, and starts to copy.
     pub(super) fn begin(args: &'a Options, mut clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
+        let copier = Copier::default();
+        let earlier: Option<Vec<_>> = survey.copied.iter().map(|topic| survey.closed.get(&topic.name)).collect();
+        copier.board().progress.copied_ms = earlier.and_then(|copies| memo::copied_ms(&survey.ledger.copies, copies)).unwrap_or(0);
         let mut migration = Migration {
             args,
-            producers: plan::producers(&mut clusters.source)?,
+            producers: plan::producers(args, &mut clusters.source)?,
+            bulletin: Bulletin::start(&clusters.target, copier.looker()),
             mirror: Mirror::new(&mut clusters, had_imports)?,
             clusters,
             survey,
             run: 0,
-            copier: Copier::default(),
+            copier,
             registry: None,
             meter: Meter::new("copied"),
             epochs: BTreeMap::new(),
@@ -139,7 +145,9 @@ impl<'a> Migration<'a> {
 
     /// Reports what the copying threads have met.
     pub(super) fn heed_copier(&mut self) -> Outcome<()> {
-        self.obstacles().into_iter().for_each(|why| self.say_once(why));
+        let obstacles = self.obstacles();
+        self.copier.board().progress.obstacle = obstacles.first().cloned();
+        obstacles.into_iter().for_each(|why| self.say_once(why));
         self.attempt(|migration| migration.copier.board().trouble.take().map_or(Ok(()), Err)).map(drop)
     }
 
@@ -151,6 +159,7 @@ impl<'a> Migration<'a> {
             other => return other.map(Some),
         };
         self.clusters.go_on()?;
+        self.copier.board().progress.fail(&why, now_ms());
         let (now, timeout) = (Instant::now(), self.clusters.target.timeout());
         let since = self.outage.filter(|(_, last)| now - *last < 3 * timeout).map_or(now, |(first, _)| first);
         self.outage = Some((since, now));
@@ -205,8 +214,12 @@ impl<'a> Migration<'a> {
     pub(super) fn caught_up_ms(&self) -> i64 {
         let board = self.copier.board();
         let going = board.tracks.iter().filter(|(partition, track)| track.stopped.is_none() && self.survey.copies(&partition.0));
-        let is_begun = self.survey.copied.iter().all(|topic| self.epochs.contains_key(&topic.name));
-        going.map(|(_, track)| if track.doubts > 0 { 0 } else { track.caught_up_ms }).fold(if is_begun { now_ms() } else { 0 }, i64::min)
+        let latest_ms = if self.is_begun() { now_ms() } else { 0 };
+        going.map(|(_, track)| if track.doubts > 0 { 0 } else { track.caught_up_ms }).fold(latest_ms, i64::min)
+    }
+
+    fn is_begun(&self) -> bool {
+        self.survey.copied.iter().all(|topic| self.epochs.contains_key(&topic.name))
     }
 
     /// Follows the source's schema registry, if there is one.
@@ -242,9 +255,11 @@ impl<'a> Migration<'a> {
             epochs.len() >= topic.partitions.len() && topic.partitions.iter().zip(epochs).all(|(p, epoch)| p.leader_epoch <= *epoch)
         };
         let changed = Vec::from_iter(self.survey.copied.iter().filter(|topic| !is_known(topic)).cloned());
-        let announced = self.announce(&changed).and_then(|()| self.save_memos());
+        let announced = self.announce(&changed);
+        self.copier.board().progress.has_all_topics = announced.is_ok() && self.is_begun();
+        let announced = announced.and_then(|()| self.save_memos());
         let mut board = self.copier.board();
-        board.tracks.values_mut().for_each(|track| track.leader = -1);
+        board.tracks.iter_mut().for_each(|((topic, _), track)| (track.leader, track.is_gone) = (-1, self.survey.gone.contains(topic)));
         board.route(&self.survey.source);
         drop(board);
         if self.run > 0 {

@@ -6,6 +6,7 @@ use coreline_client::{ClientError, Cluster};
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
 
+use super::bulletin::Carrier;
 use super::memo::{self, Memo};
 use super::migration::Migration;
 use super::rule_sync::{Outlook, Wave};
@@ -98,7 +99,12 @@ impl Migration<'_> {
     pub(super) fn save_memos(&mut self) -> Outcome<()> {
         let mut notes = Vec::new();
         let mut doubted = BTreeSet::new();
+        let mut carrier = self.bulletin.carrier();
+        // After a write that has failed, nobody knows what the note says.
+        *carrier = None;
+        let mut next_carrier = None;
         let mut board = self.copier.board();
+        let (copied_ms, pulse) = board.look();
         for (name, copy) in self.survey.closed.iter().filter(|(name, _)| self.epochs.contains_key(*name)) {
             let mut tracks = Vec::from_iter(board.tracks.range_mut((name.clone(), 0)..(name.clone(), i32::MAX)).map(|(_, track)| track));
             let has_doubts = tracks.iter().any(|track| track.doubts > 0);
@@ -109,26 +115,54 @@ impl Migration<'_> {
             } else {
                 tracks.iter_mut().for_each(|track| track.is_doubt_noted = false);
             }
-            let old = Memo::of(copy);
+            let (old, carries) = (Memo::of(copy), next_carrier.is_none() && !self.is_resting);
             let new = Memo {
                 from: self.clusters.from.brokers.clone(),
                 protection: memo::protection(&self.clusters.from),
                 has_rights: self.mirror.has_rights,
                 has_doubts: Some(has_doubts),
                 rules: old.rules.clone(),
+                is_gone: self.survey.gone.contains(name),
                 is_running: !self.is_resting,
+                copied_ms: Some(copied_ms),
+                pulse: carries.then(|| pulse.clone()),
             };
-            notes.extend((is_news || self.is_resting || new != old).then(|| (copy.id, new.note())));
+            // Time that passes is the bulletin's business. A note that promises too much is not.
+            let aged = Memo {
+                copied_ms: old.copied_ms.max(new.copied_ms),
+                pulse: if carries { new.pulse.clone() } else { old.pulse.clone() },
+                ..old
+            };
+            notes.extend((is_news || self.is_resting || new != aged).then(|| (copy.id, new.note())));
+            if carries {
+                next_carrier = Some(Carrier { run: self.run, topic: copy.id, memo: new });
+            }
         }
         drop(board);
         let longest = notes.iter().map(|(_, note)| note.len()).max().unwrap_or(1);
         for some in notes.chunks((REQUEST_BYTES_MAX / 8 / longest).max(1)) {
             self.clusters.target.import_control(&Control::Note { run: self.run, notes: some.to_vec() }).on_target()?;
         }
+        *carrier = next_carrier;
+        drop(carrier);
         for (partition, track) in self.copier.board().tracks.iter_mut().filter(|(_, track)| track.doubts > 0) {
             track.is_doubt_noted |= doubted.contains(&partition.0);
         }
+        self.note_gone();
         Ok(())
+    }
+
+    /// For `--source-lost`, marks the copies whose topics were gone before this command began. They still obey an earlier run.
+    fn note_gone(&mut self) {
+        for copy in self.survey.gone.iter().filter(|name| !self.epochs.contains_key(*name)).filter_map(|name| self.survey.closed.get(name))
+        {
+            let old = Memo::of(copy);
+            if !old.is_gone {
+                let notes = vec![(copy.id, Memo { is_gone: true, ..old }.note())];
+                // The copy may just have been cancelled. If not, the next round tries again.
+                let _ = self.clusters.target.import_control(&Control::Note { run: copy.state.run, notes });
+            }
+        }
     }
 
     pub(super) fn source_groups(&mut self) -> Outcome<Groups> {

@@ -9,6 +9,7 @@
 //! | `track`, `copier` | the decisions about one partition; the threads that copy batches |
 //! | `migration` | keeping topics and partitions up with the source |
 //! | `mirror` | the same for settings and group offsets |
+//! | `progress`, `bulletin` | the age of the copy and what holds it up; telling the target's health |
 //! | `doubts` | what follows when the copy has passed a gap |
 //! | `rule_sync` | reading and changing ACLs, quotas and group settings |
 //! | `registry` | following the source's schema registry |
@@ -16,12 +17,14 @@
 //! | `ledger` | the topic that keeps what is remembered from wave to wave |
 //! | `cutover`, `fence` | the steps of the cutover; shutting out the source's clients |
 //! | `protection` | whether a cutover would open a protected topic to everybody |
+//! | `users` | whether a cutover would lock users out |
 //! | `lockout` | whether the ACL fence would shut out the command too |
 //! | `verify` | comparing the records of both clusters |
 //! | `abandonment` | `--cancel` and `--source-lost` |
 //! | `trouble` | which errors are waited out |
 
 mod abandonment;
+mod bulletin;
 mod copier;
 mod cutover;
 mod doubts;
@@ -33,12 +36,14 @@ mod migration;
 mod mirror;
 mod obstacles;
 mod plan;
+mod progress;
 mod protection;
 mod registry;
 mod rule_sync;
 mod survey;
 mod track;
 mod trouble;
+mod users;
 mod verify;
 
 use std::sync::Arc;
@@ -67,11 +72,14 @@ pub struct Options {
     pub once: bool,
     pub verify: bool,
     pub cancel: bool,
+    pub unfence: bool,
     pub replicas: Option<i16>,
     /// Bytes per second.
     pub rate: Option<u64>,
     pub keep_local: bool,
     pub without_acls: bool,
+    pub without_users: bool,
+    pub new_producer_ids: bool,
     pub from_registry: Option<Arc<Registry>>,
     pub skip_schema: Vec<String>,
     pub cutover: bool,
@@ -100,6 +108,9 @@ pub trait Reporter {
 
 /// Migrates the selected topics between the clusters that these settings lead to.
 pub fn run(args: &Options, selection: Selection, from: Settings, to: Settings, out: &mut dyn Reporter) -> Result<(), Failure> {
+    if args.unfence {
+        return Ok(fence::unfence(args, &selection, from, out)?);
+    }
     let stop = to.stop.clone();
     let mut target = Cluster::connect(Settings { client_id: CLIENT_ID.to_owned(), ..to }).on_target()?;
     if !target.can_import().on_target()? {

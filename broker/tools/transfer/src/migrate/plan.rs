@@ -1,10 +1,11 @@
 //! The checks before a migration changes anything, and the plan that `--dry-run` prints.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::{ClientError, Cluster, To};
 use coreline_reports::moment::show_bytes;
+use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::ErrorCode;
@@ -17,16 +18,20 @@ use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
 use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
-use super::{Options, Reporter, fence, obstacles, protection};
+use super::{Options, Reporter, fence, obstacles, protection, users};
 use crate::capacity::{self, Share};
 use crate::checks::{self, Sizes};
 use crate::groups::queues;
 use crate::settings::{self, Defaults, Values};
 use crate::topics::{id_of, partitions, replicas};
-use crate::{groups, import, rules, some_of, tiering};
+use crate::{groups, import, some_of, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
+
+/// The next step if the producer ids of both clusters overlap.
+pub(super) const RENEW_PRODUCERS: &str = "run this command once with --new-producer-ids, and before the cutover restart or stop every \
+    producer that has used the target until then";
 
 /// What a migration would copy and change.
 #[derive(Debug, Default, Serialize)]
@@ -71,6 +76,10 @@ pub(super) fn check_rights(args: &Options, clusters: &mut Clusters, is_reading: 
     if !clusters.source.supports::<ListTransactionsRequest>(&To::Any).on_source()? {
         return Err(Trouble::failed("the source cannot list its transactions; it must be Kafka 3.0 or later"));
     }
+    // A node of an earlier release would only close the connection.
+    if args.new_producer_ids && !clusters.target.has_feature("safety.version").on_target()? {
+        return Err(Trouble::failed("--new-producer-ids needs the feature safety.version: upgrade every node of the target"));
+    }
     let asked = clusters.selection.asked();
     let topics = (!asked.is_empty() && !asked.iter().any(|name| name.contains(['*', '?']))).then_some(&asked[..]);
     let to_fence = args.acl_fence.then_some((ResourceType::Cluster, Operation::Alter));
@@ -114,6 +123,10 @@ pub(super) fn check_and_show(
     let guarded = protection::guarded(&mut clusters.source, survey.names()).on_source()?;
     let unprotected = protection::exposure(args, guarded, &mut clusters.target, &outlook.plan.changes)?;
     if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(unprotected.into_iter().chain(outlook.exposure(args)));
+    if args.cutover {
+        refusals.extend(users::obstacle(args, clusters)?);
+    }
+    if args.cutover { &mut refusals } else { &mut plan.warnings }.extend(fence::leftover(&mut clusters.target, survey)?);
     if args.acl_fence {
         refusals.extend(fence::obstacle(&mut clusters.source, &clusters.from, &survey.names())?);
     }
@@ -135,12 +148,12 @@ pub(super) fn check_and_show(
         there.saturating_sub(here)
     });
     checks::space(&sizes[1], plan.needed_bytes, left.max().unwrap_or(0))?;
-    let producers = producers(&mut clusters.source)?;
+    let producers = producers(args, &mut clusters.source)?;
     begin(&mut clusters.target, Begin { run: None, source: survey.label.clone(), producers, topics, validate_only: true }).map(drop)
 }
 
 fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
-    let memo = Memo { from: clusters.from.brokers.clone(), has_doubts: Some(false), ..Memo::default() };
+    let memo = Memo { from: clusters.from.brokers.clone(), has_doubts: Some(false), copied_ms: Some(now_ms()), ..Memo::default() };
     let text_bytes = survey.label.len() + memo.note().len();
     let copies = survey.copied.iter().map(|topic| (topic.name.clone(), Share { partitions: topic.partitions.len(), text_bytes }));
     let ledger = (survey.ledger.topic_name(), Share { partitions: 1, text_bytes });
@@ -191,7 +204,6 @@ impl Plan {
     }
 
     fn add_others(&mut self, args: &Options, clusters: &mut Clusters, survey: &Survey, outlook: &Outlook) -> Outcome<()> {
-        let Clusters { source, target, .. } = clusters;
         let rules = &outlook.source;
         self.acls = rules.acls.iter().flatten().count();
         self.quotas = rules.quotas.len();
@@ -199,14 +211,11 @@ impl Plan {
         self.rule_differences = outlook.differences();
         self.unsupported.extend(outlook.plan.unsupported.iter().cloned());
         self.warnings.extend(outlook.warnings.iter().cloned());
-        let users = |cluster| match coreline_reports::user::describe(cluster, None) {
-            Err(error) if rules::is_withheld(&error) => Ok(BTreeSet::new()),
-            users => users.map(|users| users.into_iter().map(|user| user.name).collect::<BTreeSet<_>>()),
-        };
-        let mut known = users(source).on_source()?;
-        let principals = rules.acls.iter().flatten().filter_map(|acl| acl.principal.strip_prefix("User:"));
-        known.extend(principals.filter(|name| !["*", "ANONYMOUS"].contains(name) && !name.contains('=')).map(str::to_owned));
-        self.missing_users = known.difference(&users(target).on_target()?).cloned().collect();
+        self.missing_users = users::missing(clusters, rules.acls.iter().flatten())?;
+        if !survey.opened.is_empty() {
+            let names = some_of(&Vec::from_iter(survey.opened.iter().map(|topic| &topic.name)));
+            self.warnings.push(format!("left out, because the target serves them already with the same topic id: {names}"));
+        }
         if let Some(id) = survey.source.cluster_id.as_ref().filter(|id| Some(*id) != survey.target.cluster_id.as_ref()) {
             let advice = format!("a target that is first started with `coreline serve --cluster-id={id}` spares that");
             self.warnings.push(format!("the cluster ids differ, so clients must restart at the cutover; {advice}"));
@@ -248,14 +257,15 @@ pub(super) fn new_topic(args: &Options, survey: &Survey, topic: &Topic, settings
 }
 
 /// The bound of the source's producer ids, from a fresh one.
-pub(super) fn producers(source: &mut Cluster) -> Outcome<Producers> {
+pub(super) fn producers(args: &Options, source: &mut Cluster) -> Outcome<Producers> {
     let make = |_| InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
     let fresh = source.ask(&To::Any, make, |answer| {
         let hint =
             (answer.error_code == ErrorCode::ClusterAuthorizationFailed.code()).then_some("the user lacks IdempotentWrite on the cluster");
         ClientError::check(answer.error_code, hint, || "cannot get a producer id".into()).map(|()| *answer.producer_id)
     });
-    Ok(Producers::Keep { below: fresh.on_source()?.saturating_add(PRODUCER_ID_SPREAD) })
+    let below = fresh.on_source()?.saturating_add(PRODUCER_ID_SPREAD);
+    Ok(if args.new_producer_ids { Producers::Renew { below } } else { Producers::Keep { below } })
 }
 
 /// Creates or validates closed topics. Without any, no run begins.
@@ -265,8 +275,8 @@ pub(super) fn begin(target: &mut Cluster, request: Begin) -> Outcome<Imports> {
     }
     match import::begin(target, request) {
         Err(ClientError::Kafka { code: ErrorCode::InvalidProducerIdMapping, .. }) => {
-            let why = "the target has handed out producer ids that the source uses too, so new records could be dropped as duplicates";
-            Err(Trouble::failed(format!("{why}; migrate into a new cluster, before any producer writes to it")))
+            let why = "the target has handed out producer ids that the source may use too, so new records could be dropped as duplicates";
+            Err(Trouble::failed(format!("{why}; {RENEW_PRODUCERS}")))
         }
         Err(error @ ClientError::Kafka { code: ErrorCode::InvalidReplicationFactor, .. }) => {
             Err(Trouble::Passing(format!("target: {error}")))

@@ -1,6 +1,6 @@
 //! `Survey`: the topics of both clusters at one moment, sorted by what a migration does with them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::metadata::{Metadata, Topic};
 use coreline_client::{Cluster, Partition, Settings, named};
@@ -17,6 +17,9 @@ pub(super) const LABEL: &str = "migration from cluster ";
 
 /// Kafka keeps the state of tiered storage here, and does not mark it as internal.
 const TIERING_TOPIC: &str = "__remote_log_metadata";
+
+/// A copy's leader epochs begin a thousand above those of its source. Elections hardly make up for half of that.
+const LATER_EPOCHS: i32 = 500;
 
 /// The connections of the command's main thread.
 pub(super) struct Clusters {
@@ -59,6 +62,8 @@ pub(super) struct Survey {
     pub(super) replaced: Vec<String>,
     /// Those that cannot be copied, with the reason.
     pub(super) refused: BTreeMap<String, String>,
+    /// Those of them that have a copy, and that the source has deleted.
+    pub(super) gone: BTreeSet<String>,
     /// The target's closed topics from this source.
     pub(super) closed: BTreeMap<String, ClosedTopic>,
     pub(super) ledger: Ledger,
@@ -70,28 +75,35 @@ impl Survey {
         survey.ledger = Ledger::new(&survey.label, &target, &closed);
         let marks = survey.ledger.stored()?.unwrap_or_default();
         let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
-        let ids: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic.id)).collect();
+        let served: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic)).collect();
         for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {
             let name = &topic.name;
             if name == TIERING_TOPIC && !selection.asked().contains(name) && !closed.contains_key(name) {
                 continue;
             }
             // A shrink closes the topic for a while, and gives it a new id.
-            let is_replaced = ids.get(name).is_some_and(|id| *id != topic.id || closed.contains_key(name));
+            let is_replaced = served.get(name).is_some_and(|own| own.id != topic.id || closed.contains_key(name));
             if is_replaced && survey.ledger.open_topics.contains(name) && marks.has_moved(topic) {
                 survey.replaced.push(name.clone());
                 continue;
             }
-            let why = match (closed.get(name), ids.get(name)) {
+            let why = match (closed.get(name), served.get(name)) {
                 _ if topic.error != ErrorCode::None || topic.partitions.is_empty() => format!("the source answers {}", topic.error),
                 _ if topic.id.is_nil() => "it has no topic id; raise the source's inter.broker.protocol.version to 3.0".to_owned(),
                 (Some(copy), _) if copy.state.source != survey.label => {
                     format!("the target has locked it for {}; add --exclude {name}", copy.state.source)
                 }
-                (Some(copy), _) if copy.id != id_of(topic) => format!("the source has deleted and created it again; {}", start_over(name)),
-                (None, Some(id)) if *id != topic.id => {
+                (Some(copy), _) if copy.id != id_of(topic) => {
+                    survey.gone.insert(name.clone());
+                    format!("the source has deleted and created it again; {}", start_over(name))
+                }
+                (None, Some(own)) if own.id != topic.id => {
                     format!("the target serves a topic of this name, which may be in use; add --exclude {name}")
                 }
+                (None, Some(own)) if is_later(topic, own) => format!(
+                    "it seems to have moved from the target to the source, and the target still has its old records; to bring it back, \
+                     first run `coreline topic delete {name}` on the target, or else add --exclude {name}"
+                ),
                 (None, Some(_)) => {
                     survey.opened.push(topic.clone());
                     continue;
@@ -109,6 +121,7 @@ impl Survey {
             let why =
                 format!("the source no longer lists topic '{name}'; if it was deleted, run this command with --cancel --topic {name}");
             survey.refused.insert(name.clone(), why);
+            survey.gone.insert(name.clone());
         }
         Ok(Survey { source, target, closed, ..survey })
     }
@@ -140,6 +153,12 @@ impl Survey {
             Some(format!("{} has replicas out of sync on the {side}", named(&partition)))
         })
     }
+}
+
+/// Whether a topic was copied from another one with its id, rather than the other way round.
+fn is_later(topic: &Topic, other: &Topic) -> bool {
+    let mut pairs = topic.partitions.iter().zip(&other.partitions).filter(|(_, theirs)| theirs.leader_epoch >= 0).peekable();
+    pairs.peek().is_some() && pairs.all(|(own, theirs)| own.leader_epoch.saturating_sub(theirs.leader_epoch) >= LATER_EPOCHS)
 }
 
 /// The same for the wanted and the internal topics of one cluster.

@@ -34,6 +34,8 @@ pub(super) struct Track {
     pub(super) lacks_marker_of: Option<i64>,
     /// When it last got batches. Those that have waited longest come first in a fetch. A time in the future puts it last.
     pub(super) served_ms: i64,
+    /// The source no longer has its topic.
+    pub(super) is_gone: bool,
     /// Why the copy cannot go on.
     pub(super) stopped: Option<String>,
 }

@@ -6,6 +6,9 @@ use coreline_wire::ErrorCode;
 
 pub(super) type Outcome<T> = Result<T, Trouble>;
 
+/// How an error of the target begins.
+pub(super) const TARGET: &str = "target: ";
+
 /// See the module documentation.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
@@ -59,7 +62,7 @@ impl<T> OnSide<T> for Result<T, ClientError> {
     }
 
     fn on_target(self) -> Outcome<T> {
-        self.map_err(|error| Trouble::of(error, |why| format!("target: {why}")))
+        self.map_err(|error| Trouble::of(error, |why| format!("{TARGET}{why}")))
     }
 }
 

@@ -146,7 +146,7 @@ impl<'a, D: Disk> Filling<'a, D> {
         if bytes > COPIED_BYTES_MAX && self.partition.replica_count() > 1 {
             return Err(Refusal::new(ErrorCode::MessageTooLarge, format!("followers cannot copy a batch of {bytes} bytes")));
         }
-        let producer_id = self.check()?.admit(batch.header(), self.epoch, partitions.image().imports.own_producers_from)?;
+        let producer_id = self.check()?.admit(batch.header(), self.epoch, partitions.image().reserved_producer_ids())?;
         if producer_id != batch.header().producer_id {
             let mut copy = Vec::with_capacity(bytes);
             retain::with_header(&BatchHeader { producer_id, ..*batch.header() }, batch.payload(), &mut copy);

@@ -1,7 +1,9 @@
 //! `Closed`: what a partition takes and tells while its topic is closed to clients, or deleted. Pure; `import.rs` does the appending.
 
+use std::ops::Range;
+
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{LeaderEpoch, ProducerId};
+use coreline_wire::ids::LeaderEpoch;
 use coreline_wire::message::import::{Purpose, RETIRED_PRODUCER, Refusal, Run};
 use coreline_wire::record::BatchHeader;
 
@@ -56,12 +58,7 @@ impl Closed {
     }
 
     /// Decides about an imported batch. Returns the producer id that it gets in the log.
-    pub(in crate::partition) fn admit(
-        self,
-        header: &BatchHeader,
-        epoch: LeaderEpoch,
-        own_producers_from: ProducerId,
-    ) -> Result<i64, Refusal> {
+    pub(in crate::partition) fn admit(self, header: &BatchHeader, epoch: LeaderEpoch, reserved_ids: Range<i64>) -> Result<i64, Refusal> {
         let (offset, id, its_epoch) = (header.base_offset, header.producer_id, header.partition_leader_epoch);
         if its_epoch >= epoch.get() && !planted!(EpochNotRaised) {
             let why = format!("the batch at offset {offset} has leader epoch {its_epoch}, and the partition is only in {epoch}");
@@ -70,9 +67,8 @@ impl Closed {
         match self.purpose {
             Purpose::ShrinkTo(_) => Err(Refusal::new(ErrorCode::InvalidRequest, "a topic that is being shrunk takes no batches")),
             Purpose::Import { retires_producers: true } if id >= 0 => Ok(id | RETIRED_PRODUCER),
-            Purpose::Import { .. } if (own_producers_from.get()..RETIRED_PRODUCER).contains(&id) && !planted!(ProducerIdsNotMoved) => {
-                let why =
-                    format!("the batch at offset {offset} has producer id {id}, and this cluster's own begin at {own_producers_from}");
+            Purpose::Import { .. } if reserved_ids.contains(&id) && !planted!(ProducerIdsNotMoved) => {
+                let why = format!("the batch at offset {offset} has producer id {id}, which this cluster may give to another producer");
                 Err(Refusal::new(ErrorCode::InvalidProducerIdMapping, why))
             }
             Purpose::Import { .. } | Purpose::ShrinkFrom(_) => Ok(id),

@@ -238,7 +238,7 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
     };
     let last_run = shard.image().imports.last_run;
     let (mut facts, own) = join(of_others, condition(shard)).await;
-    facts.last_run = last_run;
+    (facts.last_run, facts.now_ms) = (last_run, time::now_ms());
     facts.reports.insert(shard.node_id().get(), Report::Given(own));
     let image = shard.image();
     (facts.state.is_coreline, facts.partitions) = (true, image.live_partition_count());
