@@ -1,4 +1,4 @@
-//! The rules of health for topics that are closed to clients: a note while their command runs, and a problem once it has left or is stuck. Pure.
+//! The rules of health for closed topics: a note while their command runs, and a problem once it has left or is stuck. Pure.
 
 use std::collections::BTreeMap;
 
@@ -107,18 +107,18 @@ pub(super) fn judge(facts: &Facts) -> Findings {
         let what = format!("{topics} locked for {}: {}{more}", work.noun(), names[..names.len().min(NAMED_MAX)].join(", "));
         let copy = oldest.filter(|_| matches!(work, Work::Migration | Work::RestingMigration));
         let age = copy.map_or_else(String::new, |copy| format!("; {}", show_age(copy.copied_ms, facts.now_ms)));
-        let finding = |state: &str, next: &str| Symptom::ClosedTopic.finding(format!("{what}{state}{age}"), next);
+        let say = |state: &str, next: &str| Symptom::ClosedTopic.finding(format!("{what}{state}{age}"), next);
         match (command, cause.and(copy).and_then(|copy| copy.hold(facts.now_ms))) {
-            (Command::Gone, _) => verdict.problems.push(finding("; its command has stopped", work.remedy())),
+            (Command::Gone, _) => verdict.problems.push(say("; its command has stopped", work.remedy())),
             (_, Some(Hold { cause, why })) => {
                 let why = if facts.hides_holds { cause.label().to_owned() } else { harmless(&why) };
-                verdict.problems.push(finding(&format!("; its command is stuck ({why})"), cause.remedy()));
+                verdict.problems.push(say(&format!("; its command is stuck ({why})"), cause.remedy()));
             }
             (Command::Unseen, None) => {
                 let next = format!("if it has stopped, {}", work.remedy());
-                verdict.unknown.push(finding("; not every node reports whether its command still runs", &next));
+                verdict.unknown.push(say("; not every node reports whether its command still runs", &next));
             }
-            (Command::InOrder, None) => verdict.notes.push(finding("", work.outlook())),
+            (Command::InOrder, None) => verdict.notes.push(say("", work.outlook())),
         }
     }
     verdict

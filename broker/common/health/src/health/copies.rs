@@ -1,7 +1,7 @@
 //! How old the copy of a migration is, and what holds it up. Pure.
 //!
-//! The command tells both in the notes of its closed topics, which outlast it. It renews the note of only one topic, so the newest note of a
-//! run counts for all topics of that run. Times are milliseconds since 1970, by the clock of the command's host.
+//! The command tells both in the notes of its closed topics, which outlast it. It renews the note of only one topic, so the newest note of
+//! a run counts for all topics of that run. Times are milliseconds since 1970, by the clock of the command's host.
 
 use std::collections::BTreeSet;
 
