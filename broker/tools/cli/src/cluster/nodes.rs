@@ -1,14 +1,12 @@
 //! `coreline cluster nodes`, `drain` and `resume`: the state of each node, and keeping leaders off one.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use coreline_reports::cluster::nodes::{NodeRow, read};
-use coreline_reports::cluster::quorum;
+use coreline_reports::cluster::stopping::{Minimums, other_drained};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 
 use super::state::{self, DRAINED, DRAINED_NOW, Placed, State, some_of};
 use super::wait::Wait;
-use crate::client::{ClientError, Partition, To};
+use crate::client::{ClientError, To};
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::moment::show_bytes;
@@ -61,15 +59,11 @@ pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<
             some_of(&led)
         );
     }
-    let held = Vec::from_iter(state.partitions.iter().filter(|p| p.is_on(id)));
-    let min_isr = state::min_isr(&mut session.cluster, &held)?;
-    let min_racks = state::setting(&mut session.cluster, &held, "min.insync.racks")?;
+    let minimums = Minimums::read(&mut session.cluster, &state, id)?;
     let mut wait = Wait::at_most(Some(session.cluster.timeout()));
     loop {
         let state = state::read(&mut session.cluster)?;
-        let voters = session.cluster.retry(quorum::read)?.voters();
-        let harm = harm_to_racks(&state, id, &min_racks).or_else(|| harm_of_stopping(&state, id, &min_isr, &voters));
-        let Some((harm, may_pass)) = harm else { break };
+        let Some((harm, may_pass)) = minimums.harm(&mut session.cluster, &state, id)? else { break };
         if !may_pass || wait.pause(&harm).is_err() {
             let still_leads = state.partitions.iter().any(|p| p.leader == Some(id) && p.in_sync.len() > 1);
             let way_on =
@@ -79,54 +73,10 @@ pub(crate) fn drain(session: &mut Session, id: i32, is_at_once: bool) -> Result<
             )));
         }
     }
-    if let Some(other) = state.nodes.iter().find(|node| node.id != id && node.drained && !node.fenced) {
-        note!("node {} is drained too, and this check counts on it: stop only one of them at a time", other.id);
+    if let Some(warning) = other_drained(&state, id) {
+        note!("{warning}");
     }
     report(&mut session.out, "node", &[Outcome::done(&id.to_string(), "drained, safe to stop")])
-}
-
-/// What stopping a node would do, and whether waiting may help.
-fn harm_of_stopping(state: &State, id: i32, min_isr: &BTreeMap<Partition, usize>, voters: &[i32]) -> Option<(String, bool)> {
-    let select =
-        |test: &dyn Fn(&Placed) -> bool| state.partitions.iter().filter(|p| p.in_sync.contains(&id) && test(p)).collect::<Vec<_>>();
-    let min = |p: &Placed| min_isr.get(&p.name).copied().unwrap_or(1);
-    let needs_all = select(&|p| p.replicas.len() <= min(p) && p.moving_to.is_none());
-    let short = select(&|p| p.in_sync.len() <= min(p));
-    // Where all replicas are drained, the lead moves when the node stops.
-    let is_welcome = |other: &i32| state.find(*other).is_some_and(|node| node.id != id && !node.drained && !node.leaving && !node.full);
-    let led = select(&|p| p.leader == Some(id) && p.in_sync.iter().any(is_welcome));
-    let other_voters = voters.iter().filter(|voter| **voter != id && state.is_live(**voter)).count();
-    if !needs_all.is_empty() {
-        Some((format!("{} cannot do without it; `coreline topic replicas` adds replicas", some_of(&needs_all)), false))
-    } else if !short.is_empty() {
-        Some((format!("{} would have too few replicas in sync; see `coreline cluster health`", some_of(&short)), true))
-    } else if !led.is_empty() {
-        Some((format!("it still leads {}", some_of(&led)), true))
-    } else {
-        (other_voters * 2 <= voters.len()).then(|| ("the metadata quorum would have no majority".to_string(), state.nodes.len() > 2))
-    }
-}
-
-/// The same for `min.insync.racks`, which is given by topic.
-fn harm_to_racks(state: &State, id: i32, min_racks: &BTreeMap<String, String>) -> Option<(String, bool)> {
-    let are_too_few = |p: &Placed, nodes: &[i32]| {
-        let racks = nodes.iter().filter(|other| **other != id).filter_map(|other| state.find(*other)?.rack.as_ref());
-        let min: usize = min_racks.get(&p.name.0).and_then(|min| min.parse().ok()).unwrap_or(1);
-        min > 1 && p.in_sync.contains(&id) && BTreeSet::from_iter(racks).len() < min
-    };
-    let needs_it = Vec::from_iter(state.partitions.iter().filter(|p| are_too_few(p, p.target())));
-    let short = Vec::from_iter(state.partitions.iter().filter(|p| are_too_few(p, &p.in_sync)));
-    if !needs_it.is_empty() {
-        let next = "add a replica there with `coreline topic replicas`, or lower that setting";
-        return Some((
-            format!(
-                "it is the only replica in its rack of {}, and min.insync.racks needs that, so it stays in the ISR; {next}",
-                some_of(&needs_it)
-            ),
-            false,
-        ));
-    }
-    (!short.is_empty()).then(|| (format!("{} would have too few racks in sync; see `coreline cluster health`", some_of(&short)), true))
 }
 
 /// Lets a drained node lead again.
@@ -138,33 +88,4 @@ pub(crate) fn resume(session: &mut Session, id: i32) -> Result<(), Failure> {
     switch(session, &state, id, &[DRAINED, DRAINED_NOW], false)?;
     let status = if state::named_node(&state, id)?.drained { "resumed" } else { "not drained" };
     report(&mut session.out, "node", &[Outcome::done(&id.to_string(), status)])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_may_stop_only_if_partitions_and_quorum_do_without_it() {
-        let mut state = State::sample(&["", "", ""], &[&[1, 2, 3], &[3]]);
-        let min_isr = BTreeMap::from([(("t".to_string(), 0), 2)]);
-        let harm =
-            |state: &State, id, voters: &[i32]| harm_of_stopping(state, id, &min_isr, voters).map(|(harm, _)| harm).unwrap_or_default();
-        assert_eq!(harm(&state, 2, &[1, 2, 3]), "");
-        assert!(harm(&state, 1, &[1, 2, 3]).starts_with("it still leads 1 partition (t:0)"));
-        assert!(harm(&state, 3, &[1, 2, 3]).starts_with("1 partition (t:1) cannot do without it"));
-        assert!(harm(&state, 2, &[2]).contains("no majority"));
-        state.partitions[0].in_sync = vec![1, 2];
-        assert!(harm(&state, 2, &[1, 2, 3]).contains("too few replicas in sync"));
-    }
-
-    #[test]
-    fn the_last_replica_of_a_rack_that_is_needed_may_not_stop() {
-        let mut state = State::sample(&["a", "a", "b", "b"], &[&[1, 2, 3], &[1, 2, 3, 4]]);
-        let min_racks = BTreeMap::from([("t".to_owned(), "2".to_owned())]);
-        let may_pass = |state: &State, id| harm_to_racks(state, id, &min_racks).map(|(_, may_pass)| may_pass);
-        assert_eq!([1, 3, 4].map(|id| may_pass(&state, id)), [None, Some(false), None]);
-        state.partitions[1].in_sync = vec![1, 2, 4];
-        assert_eq!((may_pass(&state, 4), harm_to_racks(&state, 4, &BTreeMap::new())), (Some(true), None));
-    }
 }

@@ -48,14 +48,9 @@ pub fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
         // Reassignments first: one that ends in between then still shows its target.
         let mut moves = reassignments(cluster)?;
         let all = cluster.metadata(Topics::All)?;
-        let node = |id, host: &str, port, rack, fenced| Node { id, address: address::join(host, port), rack, fenced, ..Node::default() };
         let mut nodes: Vec<Node> = all.brokers.iter().map(|b| node(b.id, &b.host, b.port, b.rack.clone(), false)).collect();
         if cluster.supports::<DescribeClusterRequest>(&To::Any)? {
-            let answer = cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
-            ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
-            let listed = answer.brokers.iter();
-            nodes = listed.map(|b| node(*b.broker_id, &b.host, b.port, b.rack.as_ref().map(ToString::to_string), b.is_fenced)).collect();
-            nodes.sort_by_key(|node| node.id);
+            nodes = registered(cluster)?;
         }
         let is_coreline = read_settings(cluster, &mut nodes)?;
         let mut partitions = Vec::new();
@@ -69,7 +64,22 @@ pub fn read(cluster: &mut Cluster) -> Result<State, ClientError> {
     })
 }
 
-/// The same for a plan or a verdict that would be wrong without some of the partitions.
+/// The nodes with their addresses, also the fenced ones, and without their settings. It needs no right, and does not retry.
+pub fn registered(cluster: &mut Cluster) -> Result<Vec<Node>, ClientError> {
+    let answer = cluster.call(&To::Any, |version| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2))?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref(), || "the cluster's brokers".into())?;
+    let listed = answer.brokers.iter();
+    let mut nodes =
+        Vec::from_iter(listed.map(|b| node(*b.broker_id, &b.host, b.port, b.rack.as_ref().map(ToString::to_string), b.is_fenced)));
+    nodes.sort_by_key(|node| node.id);
+    Ok(nodes)
+}
+
+fn node(id: i32, host: &str, port: i32, rack: Option<String>, fenced: bool) -> Node {
+    Node { id, address: address::join(host, port), rack, fenced, ..Node::default() }
+}
+
+/// The state for a plan or a verdict that would be wrong without some of the partitions.
 pub fn read_whole(cluster: &mut Cluster) -> Result<State, Failure> {
     if hides_topics(cluster)? {
         return Err(Failure::Failed("this command must see every partition, but this user may not describe all topics".into()));
@@ -114,6 +124,7 @@ pub fn select<'a>(state: &'a State, (topic, only): &Selection) -> Result<Vec<&'a
 pub fn disks(state: &State, cluster: &mut Cluster) -> BTreeMap<i32, Result<Disk, ClientError>> {
     let read = |cluster: &mut Cluster, id: i32| {
         let answer = cluster.call(&To::Node(id), |_| DescribeLogDirsRequest::default().with_topics(None))?;
+        ClientError::check(answer.error_code, None, || format!("log directories of broker {id}"))?;
         let mut disk = Disk::default();
         let has_working = answer.results.iter().any(|directory| directory.error_code == 0);
         for directory in answer.results.into_iter().filter(|directory| directory.error_code == 0 || !has_working) {
