@@ -7,10 +7,23 @@ const TAIL_ROWS_MAX = 200;
 /** A rate needs two looks, so the first refresh comes early. */
 const FIRST_REFRESH_MS = 1500;
 const TYPING_PAUSE_MS = 200;
+/** A refresh is given up after this time. Sorting many groups may take 20 s. */
+const REFRESHED_WITHIN_MS = 30_000;
+/** A page is out of date at this age, or when it has missed a refresh if those are rarer. */
+const LIVE_FOR_MS = 10_000;
+/** The same for a page that does not refresh itself. */
+const STILL_FOR_MS = 30_000;
 
 const content = document.getElementById('content');
 const pause = document.getElementById('pause');
 const stale = document.getElementById('stale');
+const age = document.getElementById('age');
+/** The page of this document. The address may be that of a record that is open in it. */
+const ownPath = location.pathname;
+/** When the content was asked for. By the time of day, because other clocks stop while a laptop sleeps. */
+let askedAt = Date.now();
+/** Why the last refresh has failed. */
+let failure = '';
 /** Ends the search that is running. */
 let searching = new AbortController();
 
@@ -22,13 +35,12 @@ let searching = new AbortController();
  * @returns {Promise<Document>}
  */
 async function load(address, isRefresh, signal) {
-  const response = await fetch(address, { headers: isRefresh ? { 'x-refresh': '1' } : {}, signal }).catch(() => {
-    throw new Error('The console does not answer.');
-  });
+  const unanswered = () => Promise.reject(new Error('The console does not answer.'));
+  const response = await fetch(address, { headers: isRefresh ? { 'x-refresh': '1' } : {}, signal }).catch(unanswered);
   if (response.redirected) {
     location.assign(`/login?${new URLSearchParams({ ended: '1', next: location.pathname + location.search })}`);
   }
-  const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+  const page = new DOMParser().parseFromString(await response.text().catch(unanswered), 'text/html');
   if (!response.ok) throw new Error(page.querySelector('.notice.bad')?.textContent ?? response.statusText);
   return page;
 }
@@ -66,22 +78,53 @@ function update(shown, fresh) {
 /** @param {boolean} isRefresh */
 async function reload(isRefresh) {
   if (!content || !stale) return;
-  const address = location.href;
+  const [address, began] = [location.href, Date.now()];
+  const [source, isErrorPage] = [content.querySelector('[data-tail]')?.getAttribute('data-tail') ?? address, 'failed' in content.dataset];
   try {
-    const page = await load(content.querySelector('[data-tail]')?.getAttribute('data-tail') ?? address, isRefresh);
-    const fresh = page.getElementById('content');
-    if (fresh && address === location.href) update(content, fresh);
-    stale.hidden = true;
+    const page = await load(source, isRefresh, AbortSignal.timeout(REFRESHED_WITHIN_MS));
+    if (address !== location.href) return;
+    if (isErrorPage) {
+      // The page that works has another title and other buttons.
+      delete content.dataset.refresh;
+      location.reload();
+      return;
+    }
+    for (const id of ['content', 'buttons']) {
+      const [shown, fresh] = [document.getElementById(id), page.getElementById(id)];
+      if (shown && fresh) update(shown, fresh);
+    }
+    [askedAt, failure] = [began, ''];
   } catch (error) {
-    stale.textContent = `This page is out of date. ${messageOf(error)}`;
-    stale.hidden = false;
+    if (isErrorPage) content.querySelector('.notice')?.replaceChildren(messageOf(error));
+    else failure = messageOf(error);
   }
+  stale.textContent = `This page is out of date. ${failure}`;
+  stale.hidden = !failure;
+  showAge();
 }
 
-/** Refreshes the page while somebody can see it and is not copying from it. */
+/** Whether the user has paused the page or is copying from it. */
+const isHeld = () => Boolean(pause?.classList.contains('paused') || getSelection()?.toString());
+
+/** Refreshes the page while somebody can see it. */
 async function keepLive() {
-  if (!document.hidden && !pause?.classList.contains('paused') && !getSelection()?.toString()) await reload(true);
+  if (!document.hidden && !isHeld()) await reload(true);
   if (content?.dataset.refresh) setTimeout(keepLive, Number(content.dataset.refresh));
+}
+
+/** Says how old a page is that is no longer fresh, whatever the reason, and takes the green off it. */
+function showAge() {
+  // A form tells nothing of the cluster.
+  if (!content || !age || document.getElementById('change')) return;
+  const [ms, isErrorPage] = [Date.now() - askedAt, 'failed' in content.dataset];
+  const isOld = Boolean(failure) || ms > (pause ? Math.max(LIVE_FOR_MS, 2 * Number(content.dataset.refresh)) : STILL_FOR_MS);
+  const [unit, unitMs] = ms < 120_000 ? ['s', 1000] : ms < 7_200_000 ? ['min', 60_000] : ['h', 3_600_000];
+  age.hidden = !isOld || isErrorPage;
+  age.textContent = `${Math.floor(ms / unitMs)} ${unit} old`;
+  document.body.classList.toggle('outdated', isOld || isErrorPage);
+  const state = isErrorPage ? 'Trying again' : isOld ? 'Not live' : 'Live';
+  const label = pause?.classList.contains('paused') ? 'Paused' : isOld && isHeld() ? 'Paused while text is selected' : state;
+  if (pause && pause.textContent !== label) pause.textContent = label;
 }
 
 /**
@@ -128,7 +171,7 @@ async function searchOn() {
 /** @param {boolean} isPaused */
 function setPaused(isPaused) {
   pause?.classList.toggle('paused', isPaused);
-  pause?.replaceChildren(isPaused ? 'Paused' : 'Live');
+  showAge();
 }
 
 /**
@@ -151,8 +194,11 @@ async function toggleRecord(row) {
   link.ariaExpanded = String(!wasOpen);
   if (wasOpen) {
     row.nextElementSibling?.remove();
+    if (link.href === location.href) history.back();
     return;
   }
+  // The address can be passed on, and Back leads to the list.
+  history[location.pathname === ownPath ? 'pushState' : 'replaceState'](null, '', link.href);
   // A live tail would push it out of sight.
   setPaused(true);
   const below = Object.assign(document.createElement('tr'), { className: 'opened' });
@@ -298,6 +344,11 @@ document.addEventListener('formdata', ({ formData }) => {
   }
 });
 
+addEventListener('popstate', () => {
+  if (location.pathname !== ownPath && !location.hash) location.reload();
+});
+document.addEventListener('visibilitychange', showAge);
+
 // A second click must not produce a second record.
 document.addEventListener('submit', (event) => {
   const form = event.target;
@@ -311,6 +362,8 @@ addEventListener('pageshow', () => [...document.forms].forEach((form) => form.re
 const searchForm = document.forms.namedItem('search');
 if (searchForm) guideSearch(searchForm);
 if (document.querySelector('.resume')) searchOn();
+setInterval(showAge, 1000);
+showAge();
 if (pause) {
   pause.hidden = false;
   setTimeout(keepLive, FIRST_REFRESH_MS);

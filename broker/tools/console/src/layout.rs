@@ -61,10 +61,12 @@ impl Page {
         Page { status: 200, section, title: title.to_owned(), actions: html! {}, body, refresh_ms: None }
     }
 
-    pub(crate) fn of_trouble(section: Section, trouble: &Trouble) -> Page {
+    /// With `may_repeat`, the script may send the request again.
+    pub(crate) fn of_trouble(section: Section, trouble: &Trouble, may_repeat: bool) -> Page {
         let (title, address, _) = section.entry();
         let body = html! { (notice("bad", &trouble.why)) p { a.button href=(address) { "Go to " (title) } } };
-        Page { status: trouble.status, ..Page::new(section, trouble.title(), body) }
+        let page = Page { status: trouble.status, ..Page::new(section, trouble.title(), body) };
+        if may_repeat && trouble.is_passing { page.live(0) } else { page }
     }
 
     /// Makes the page refresh itself, more seldom the more items the brokers must list for it.
@@ -88,13 +90,14 @@ impl Page {
                         h1 { (name(&self.title)) }
                     }
                     .actions {
+                        span #age hidden {}
                         @if self.refresh_ms.is_some() { button #pause type="button" title="Pause or resume updates" hidden { "Live" } }
-                        (self.actions)
+                        #buttons { (self.actions) }
                     }
                 }
                 #stale .notice.warn role="status" hidden {}
                 @if let Some(done) = done { (done) }
-                #content data-refresh=[self.refresh_ms] { (self.body) }
+                #content data-refresh=[self.refresh_ms] data-failed[self.status >= 500] { (self.body) }
             }
         };
         document(self.status, &self.title, &body)

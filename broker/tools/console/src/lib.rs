@@ -10,6 +10,7 @@
 //! | `guard` | which requests come from the console's own pages |
 //! | `site`, `login`, `sessions` | routes, and who the user is |
 //! | `pages/`, `changes/` | what is shown, and the forms |
+//! | `offers`, `outage` | which changes a user is offered; which node is to blame for a gap |
 //! | `records/` | finding records and showing their bytes |
 //! | `layout`, `parts`, `sorting`, `params`, `times`, `reply` | the frame and parts of pages; fields of requests; responses |
 //! | `outlet` | downloads that are sent while they are made |
@@ -24,6 +25,8 @@ mod limits;
 mod login;
 mod memory;
 mod message;
+mod offers;
+mod outage;
 mod outlet;
 mod pace;
 mod pages;

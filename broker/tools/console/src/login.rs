@@ -37,6 +37,12 @@ pub(crate) fn leave(visit: &Visit<'_>) -> Reply {
     Reply::redirect("/login".into()).with("set-cookie", cookie(visit.request, "") + "; Max-Age=0")
 }
 
+/// Ends a session whose password is no longer the user's.
+pub(crate) fn ask_for_new_password(visit: &Visit<'_>) -> Reply {
+    visit.site.end(visit.session);
+    Reply::redirect(link("/login", &[("next", "/access"), ("user", &visit.session.user), ("changed", "1")]))
+}
+
 fn cookie(request: &Request, value: &str) -> String {
     format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{}", request.cookie_name, if request.is_https { "; Secure" } else { "" })
 }
@@ -88,6 +94,7 @@ fn form(site: &Site, request: &Request, trouble: Option<&Trouble>) -> Reply {
     let token = html! { input type="hidden" name="token" value=(site.anonymous.token); };
     let body = html! {
         @if let Some(trouble) = trouble { (notice("bad", &trouble.why)) }
+        @if params.has("changed") { (notice("good", "Your password is changed. Log in with the new one.")) }
         @if params.has("ended") { (notice("warn", "Your session has ended. Log in again.")) }
         @if ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"].iter().any(|name| offers(site, name)) {
             form.fields method="post" action=(action) {

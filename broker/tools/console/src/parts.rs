@@ -42,7 +42,7 @@ pub(crate) fn notice(tone: &str, text: &str) -> Markup {
 
 /// A notice for each node that a list lacks.
 pub(crate) fn left_out(nodes: &[coreline_reports::embed::LeftOut], what: &str) -> Markup {
-    html! { @for one in nodes { (notice("warn", &format!("The {what} of node {} are left out: {}.", one.node, one.why))) } }
+    html! { @for one in nodes { (notice("warn", &crate::outage::silent(what, one))) } }
 }
 
 pub(crate) fn badge(tone: &str, text: &str) -> Markup {
@@ -81,9 +81,10 @@ pub(crate) fn command(line: &str) -> Markup {
     html! { .command { code { (line) } button.small.copy type="button" { "Copy" } } }
 }
 
-/// The button that leads to the form of a change, unless the console is read-only.
+/// The button that leads to the form of a change, unless the console is read-only or the user may not make it.
 pub(crate) fn action(visit: &Visit<'_>, class: &str, label: &str, change: &str, fields: &[(&str, &str)]) -> Markup {
-    html! { @if !visit.site.options.is_read_only { a.button.(class) href=(link(&format!("/change/{change}"), fields)) { (label) } } }
+    let is_offered = !visit.site.options.is_read_only && visit.offers.has(change);
+    html! { @if is_offered { a.button.(class) href=(link(&format!("/change/{change}"), fields)) { (label) } } }
 }
 
 /// Links to sister pages, each a path and a title.
@@ -162,6 +163,15 @@ pub(crate) fn rate(per_second: f64) -> String {
 
 pub(crate) fn known(value: Option<impl ToString>) -> String {
     value.map_or_else(|| NONE.to_owned(), |value| value.to_string())
+}
+
+/// A sum or a maximum over parts, of which some may not be known. Zero then says nothing.
+pub(crate) fn at_least(value: i64, is_whole: bool, show: fn(i64) -> String) -> String {
+    match value {
+        _ if is_whole => show(value),
+        0 => "not known".to_owned(),
+        _ => format!("≥ {}", show(value)),
+    }
 }
 
 pub(crate) fn duration(ms: i64) -> String {

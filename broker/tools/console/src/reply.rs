@@ -43,11 +43,13 @@ impl Reply {
 pub(crate) struct Trouble {
     pub(crate) status: u16,
     pub(crate) why: String,
+    /// A node does not answer, so its page tries again by itself.
+    pub(crate) is_passing: bool,
 }
 
 impl Trouble {
     pub(crate) fn new(status: u16, why: impl Into<String>) -> Trouble {
-        Trouble { status, why: why.into() }
+        Trouble { status, why: why.into(), is_passing: status == 502 }
     }
 
     pub(crate) fn input(why: impl Into<String>) -> Trouble {
@@ -60,7 +62,7 @@ impl Trouble {
 
     /// A failure in the command line's words, which name Kafka's error code.
     pub(crate) fn of_command(otherwise: u16, why: String) -> Trouble {
-        Trouble { status: if why.contains("_AUTHORIZATION_FAILED") { 403 } else { otherwise }, why }
+        Trouble::new(if why.contains("_AUTHORIZATION_FAILED") { 403 } else { otherwise }, why)
     }
 
     pub(crate) fn title(&self) -> &'static str {

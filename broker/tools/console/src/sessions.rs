@@ -10,6 +10,7 @@ use coreline_reports::embed::Login;
 use maud::Markup;
 
 use crate::limits::{FAILURES_COUNT_FOR, FAILURES_MAX, FAILURES_OF_ADDRESS_MAX, SESSION_IDLE_MAX, SESSIONS_MAX, SESSIONS_OF_USER_MAX};
+use crate::reply::Trouble;
 
 /// One login. Without SASL, all browsers share one.
 #[derive(Default)]
@@ -30,6 +31,8 @@ pub(crate) struct Seen {
     pub(crate) times: BTreeMap<(String, i32, i64), (Instant, Option<i64>)>,
     pub(crate) are_sizes_refused: bool,
     pub(crate) are_transactions_hidden: bool,
+    /// Why the user is not told whether a node may stop.
+    pub(crate) refusal_of_verdict: Option<Trouble>,
     /// The number of the last change, and its result until a page has shown it.
     pub(crate) done: (u64, Option<Markup>),
 }

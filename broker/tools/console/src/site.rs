@@ -15,11 +15,12 @@ use crate::guard::{self, Claims};
 use crate::layout::{Page, Section};
 use crate::limits::{CLIENT_REST_MAX, PAGE_BYTES, RESTING_CLIENTS_MAX};
 use crate::memory::{Lease, Memory};
+use crate::offers::Offers;
 use crate::outlet::Outlet;
 use crate::params::Params;
 use crate::reply::{Reply, Trouble};
 use crate::sessions::{Failures, Session, Sessions};
-use crate::{Options, Process, Work, changes, locked, login, pages};
+use crate::{Options, Process, Work, changes, locked, login, outage, pages};
 
 pub(crate) struct Request {
     pub(crate) is_post: bool,
@@ -84,6 +85,7 @@ pub(crate) struct Visit<'a> {
     pub(crate) params: &'a Params,
     pub(crate) session: &'a Arc<Session>,
     pub(crate) outlet: &'a Outlet,
+    pub(crate) offers: Offers,
     link: Option<Link>,
 }
 
@@ -143,7 +145,7 @@ impl Site {
             return Ok(login::answer(self, request));
         }
         let Some(session) = &request.session else { return Ok(login::ask(request, false)) };
-        let mut visit = Visit { site: self, request, params: &request.params, session, outlet, link: None };
+        let mut visit = Visit { site: self, request, params: &request.params, session, outlet, offers: Offers::default(), link: None };
         let mut result = request.check_token(session).and_then(|()| visit.route());
         if let Some(mut link) = visit.link.take() {
             link.client.forget_routes();
@@ -162,14 +164,15 @@ impl Site {
                 self.end(session);
                 login::ask(request, true)
             }
-            _ => Page::of_trouble(Section::of(&request.path), &trouble).reply(&visit),
+            _ => Page::of_trouble(Section::of(&request.path), &trouble, !request.is_post && !request.is_download()).reply(&visit),
         }))
     }
 
     /// Logs in at the broker. Returns the user's name too; a refusal is 401.
     pub(crate) fn connect(&self, login: &Login) -> Result<(Link, String), Trouble> {
         let down = |why| {
-            Trouble::new(503, format!("This node does not answer. It may be starting, stopping, or waiting for its cluster ({why})."))
+            let why = format!("This node does not answer. It may be starting, stopping, or waiting for its cluster ({why}).");
+            Trouble { is_passing: true, ..Trouble::new(503, why) }
         };
         let lease = Arc::new(self.memory.lease(0)?);
         let route = self.process.route().map_err(down)?;
@@ -221,7 +224,8 @@ impl Visit<'_> {
             (change, _) => {
                 // Before any page, because some of them show errors in place.
                 self.kafka()?;
-                if let Some(name) = change { changes::answer(self, name) } else { pages::answer(self) }
+                let reply = if let Some(name) = change { changes::answer(self, name) } else { pages::answer(self) };
+                reply.map_err(|trouble| outage::explained(self, trouble))
             }
         }
     }

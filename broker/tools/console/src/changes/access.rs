@@ -2,7 +2,7 @@
 
 use super::Kind::{Check, Fixed, Menu, Optional, Password, Required};
 use super::line::Line;
-use super::{Change, Field, PLAIN, Preview};
+use super::{Aftermath, Change, Field, PLAIN, Preview};
 use crate::params::Params;
 use crate::reply::Trouble;
 
@@ -59,6 +59,7 @@ pub(super) const ALL: &[Change] = &[
         about: "Ends the user's connections, sessions and tokens. If it is your own password, log in again afterwards.",
         fields: &[USER, PASSWORD, AGAIN, Field("keep-sessions", "Keep them, because the change is planned", Check, "")],
         line: |p| Ok(with_password("user password", p)?.flag("keep-sessions", p.has("keep-sessions"))),
+        aftermath: Aftermath::NewPassword,
         ..OF_USERS
     },
     Change {
@@ -118,6 +119,7 @@ pub(super) const ALL: &[Change] = &[
         ],
         preview: Some(Preview::WithoutExecute),
         line: |p| rule("acl remove", p),
+        aftermath: Aftermath::Undo("add-acl"),
         ..OF_ACLS
     },
     Change {

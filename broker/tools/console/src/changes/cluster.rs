@@ -3,7 +3,7 @@
 use super::Kind::{Fixed, Menu, Optional};
 use super::line::Line;
 use super::plan::Promise;
-use super::{Change, Field, PLAIN, Preview};
+use super::{Aftermath, Change, Field, PLAIN, Preview};
 use crate::params::{Params, link};
 use crate::reply::Trouble;
 
@@ -52,9 +52,10 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "drain-node",
         title: "Drain node",
-        about: "Moves the leaders off the node and keeps them off. It waits up to 20 s, and says whether the node is safe to stop.",
+        about: "Moves the leaders off the node and keeps them off. It waits up to 20 s. The Overview then says whether it may stop.",
         fields: &[NODE],
         line: |p| Ok(Line::new("cluster drain").name(p.need("node")?)),
+        aftermath: Aftermath::Drained,
         ..PLAIN
     },
     Change {

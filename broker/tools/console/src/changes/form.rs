@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::plan::Promise;
-use super::{Change, Field, Kind};
+use super::{Aftermath, Change, Field, Kind};
 use crate::layout::Section;
 use crate::limits::ROWS;
 use crate::params::link;
@@ -129,20 +129,25 @@ pub(super) fn preview(ran: &Ran) -> Markup {
     }
 }
 
-pub(super) fn done(change: &Change, ran: &Ran, shown: &str) -> Markup {
+/// `undo` is the address and the command that take the change back.
+pub(super) fn done(change: &Change, ran: &Ran, shown: &str, undo: Option<(String, String)>) -> Markup {
     let (first, placed) = (&ran.output[0], &ran.output["placed"][0]);
+    let is_drain = change.aftermath == Aftermath::Drained;
     html! {
-        section.verdict.good.done role="status" {
+        section.verdict.done.(if is_drain { "info" } else { "good" }) role="status" {
             h2 {
                 @if placed.is_object() { "Sent to partition " (cell(&placed["partition"])) " at offset " (cell(&placed["offset"])) }
-                @else if first["status"].is_string() && first["principal"].is_null() {
+                @else if first["status"].is_string() && first["principal"].is_null() && !is_drain {
                     (cell(&first["name"])) ": " (cell(&first["status"]))
                 }
                 @else { (change.title) ": done" }
             }
             (differences(first))
-            @for note in ran.notes.iter().take(5) { p { (sentence(note)) } }
-            (command(shown))
+            @for note in ran.notes.iter().take(5).filter(|_| !is_drain) { p { (sentence(note)) } }
+            @if let Some((address, line)) = undo {
+                small { "Done by " code { (shown) } }
+                .undo { a.button href=(address) { "Undo" } (command(&line)) }
+            } @else { (command(shown)) }
         }
     }
 }

@@ -1,9 +1,10 @@
 //! `Change`: a form that stands for a `coreline` command. The console shows that command and runs it, so both have the same verdict.
 //!
 //! `topics`, `cluster` and `access` list the changes, `form` draws them, `line` builds the commands, and `resend` feeds one a record.
-//! `plan` holds a change to what its preview has shown.
+//! `plan` holds a change to what its preview has shown, and `advice` rewords what a command advises.
 
 pub(crate) mod access;
+pub(crate) mod advice;
 mod cluster;
 mod form;
 pub(crate) mod line;
@@ -12,6 +13,7 @@ mod resend;
 mod topics;
 
 use coreline_reports::embed::Ran;
+use coreline_reports::topic;
 use coreline_text::visible::harmless;
 use maud::{Markup, html};
 
@@ -22,7 +24,7 @@ use crate::params::{Params, link};
 use crate::parts::notice;
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
-use crate::{locked, times};
+use crate::{locked, login, outage, times};
 
 struct Change {
     /// The end of its address.
@@ -39,6 +41,9 @@ struct Change {
     /// The command's input is the record that the fields name.
     takes_record: bool,
     line: fn(&Params) -> Result<Line, Trouble>,
+    /// Values for fields that its empty form begins with.
+    suggested: fn(&mut Visit<'_>) -> Vec<(&'static str, String)>,
+    aftermath: Aftermath,
     /// The page to go to afterwards.
     then: fn(&Params) -> String,
 }
@@ -54,8 +59,24 @@ const PLAIN: Change = Change {
     promise: Promise::Rows,
     takes_record: false,
     line: |_| Ok(Line::default()),
+    suggested: |_| Vec::new(),
+    aftermath: Aftermath::Plain,
     then: |_| "/".to_owned(),
 };
+
+/// What follows a change, beside the report of its command.
+#[derive(Clone, Copy, PartialEq)]
+enum Aftermath {
+    Plain,
+    /// The change of this name takes it back, with the same fields.
+    Undo(&'static str),
+    /// The deleted topic can be brought back, if it is kept.
+    Undelete,
+    /// The command's verdict would soon be out of date, so the live one of the next page takes its place.
+    Drained,
+    /// The session has the old password, if that is its user's.
+    NewPassword,
+}
 
 /// How a command is told to only show its effect. The user must have seen that before the change is made.
 #[derive(Clone, Copy, PartialEq)]
@@ -89,9 +110,12 @@ enum Step {
     Done(Markup),
 }
 
+fn find(name: &str) -> Option<&'static Change> {
+    [topics::ALL, cluster::ALL, access::ALL].into_iter().flatten().find(|change| change.name == name)
+}
+
 pub(crate) fn answer(visit: &mut Visit<'_>, name: &str) -> Result<Reply, Trouble> {
-    let found = [topics::ALL, cluster::ALL, access::ALL].into_iter().flatten().find(|change| change.name == name);
-    let (change, params) = (found.ok_or_else(|| Trouble::new(404, "The console has no such form."))?, visit.params);
+    let (change, params) = (find(name).ok_or_else(|| Trouble::new(404, "The console has no such form."))?, visit.params);
     if visit.site.options.is_read_only {
         return Err(Trouble::new(403, "This console changes nothing, because `console.read.only` is true. Use the command line."));
     }
@@ -99,11 +123,17 @@ pub(crate) fn answer(visit: &mut Visit<'_>, name: &str) -> Result<Reply, Trouble
     if visit.request.is_refresh {
         return Ok(Reply::of("text/plain; charset=utf-8", change.shown(params, false).into_bytes()));
     }
+    let suggested = if visit.request.is_post { Vec::new() } else { (change.suggested)(visit) };
+    if !suggested.is_empty() && suggested.iter().all(|(field, _)| !params.has(field)) {
+        return Ok(Reply::redirect(visit.here(&Vec::from_iter(suggested.iter().map(|(field, value)| (*field, value.as_str()))))));
+    }
     let then = (change.then)(params);
+    let is_own_password = change.aftermath == Aftermath::NewPassword && visit.site.has_login() && params.get("user") == visit.session.user;
     let (status, message, preview) = match visit.request.is_post.then(|| change.submit(visit)) {
         None => (200, html! {}, None),
-        Some(Err(trouble)) => (trouble.status, notice("bad", &trouble.why), None),
+        Some(Err(trouble)) => (trouble.status, notice("bad", &outage::explained(visit, trouble).why), None),
         Some(Ok(Step::Previewed(preview, plan))) => (200, html! {}, Some((preview, plan))),
+        Some(Ok(Step::Done(_))) if is_own_password => return Ok(login::ask_for_new_password(visit)),
         Some(Ok(Step::Done(result))) => {
             let done = &mut locked(&visit.session.seen).done;
             *done = (done.0 + 1, Some(result));
@@ -179,13 +209,33 @@ impl Change {
             return Err(Trouble::input(format!("Nothing was changed. Type `{wanted}` to confirm.")));
         }
         let ran = self.run(visit, self.applied(line, has_plan))?;
-        Ok(Step::Done(form::done(self, &ran, &self.shown(params, has_plan))))
+        Ok(Step::Done(form::done(self, &ran, &self.shown(params, has_plan), self.undo(visit))))
+    }
+
+    /// The address of the form that takes the change back, and its command.
+    fn undo(&self, visit: &mut Visit<'_>) -> Option<(String, String)> {
+        let params = visit.params;
+        let (name, id) = match self.aftermath {
+            Aftermath::Undo(name) => (name, String::new()),
+            // Older topics of this name may be kept too.
+            Aftermath::Undelete => {
+                let kept = topic::kept(visit.kafka().ok()?).ok()?;
+                ("undelete-topic", kept.iter().rfind(|topic| topic.name == params.get("topic"))?.id.to_string())
+            }
+            _ => return None,
+        };
+        let fields = Vec::from_iter(self.fields.iter().map(|field| (field.0, params.get(field.0))).chain([("id", id.as_str())]));
+        let address = link(&format!("/change/{name}"), &fields);
+        let command = find(name)?.shown(&Params::parse(&[], address.split_once('?')?.1), true);
+        Some((address, command))
     }
 
     fn run(&self, visit: &mut Visit<'_>, line: Line) -> Result<Ran, Trouble> {
         let mut ran = if self.takes_record { resend::run(visit, &line.words()) } else { visit.run(&line.words(), line.input) }?;
         if ran.code != 0 {
-            return Err(Trouble::of_command(400, ran.notes.join("\n")));
+            let open = self.fields.iter().filter(|field| field.2 != Kind::Fixed);
+            let labels = Vec::from_iter(open.map(|field| (field.0, field.1.split(';').next().unwrap_or_default())));
+            return Err(Trouble::of_command(400, advice::for_form(&ran.notes.join("\n"), &labels)));
         }
         // Here a button does that.
         ran.notes.retain(|note| !note.contains("add --execute"));

@@ -1,14 +1,16 @@
 //! The changes of topics and their records.
 
+use coreline_registry::Deleted;
 use coreline_reports::coding::{base64, from_hex};
 use serde_json::json;
 
 use super::Kind::{Check, Fixed, Lines, Menu, Number, Optional, Required};
 use super::line::{Line, quoted};
 use super::plan::Promise;
-use super::{Change, Field, PLAIN, Preview};
+use super::{Aftermath, Change, Field, PLAIN, Preview};
 use crate::params::{Params, link};
 use crate::reply::Trouble;
+use crate::site::Visit;
 
 const TOPIC: Field = Field("topic", "Topic", Fixed, "");
 const SETTING: Field = Field("setting", "Setting", Fixed, "");
@@ -99,6 +101,7 @@ pub(super) const ALL: &[Change] = &[
         fields: &[TOPIC],
         confirm: Some("topic"),
         line: |p| on_topic("topic delete", p),
+        aftermath: Aftermath::Undelete,
         then: |_| "/topics".to_owned(),
         ..PLAIN
     },
@@ -109,11 +112,11 @@ pub(super) const ALL: &[Change] = &[
         fields: &[
             TOPIC,
             Field("id", "Id", Fixed, ""),
-            Field("name", "New name", Optional, "The old one if empty."),
+            Field("as", "New name", Optional, "The old one if empty."),
             Field("replace", "Delete a topic that has the name now; its consumers must be stopped", Check, ""),
         ],
         line: |p| {
-            let line = on_topic("topic undelete", p)?.option("id", p.get("id")).option("as", p.get("name").trim());
+            let line = on_topic("topic undelete", p)?.option("id", p.get("id")).option("as", p.get("as").trim());
             Ok(line.flag("replace", p.has("replace")))
         },
         then: |_| "/topics".to_owned(),
@@ -129,12 +132,18 @@ pub(super) const ALL: &[Change] = &[
             Field("value", "Value", Lines, ""),
             Field("tombstone", "Send a null value, which deletes the key in a compacted topic", Check, ""),
             Field("coding", "Key and value are", Menu(CODINGS), ""),
-            Field("schema", "Schema of the value", Optional, "A subject, such as `TOPIC-value`. The value is then JSON, and is encoded."),
+            Field(
+                "schema",
+                "Schema of the value",
+                Optional,
+                "A subject, such as `TOPIC-value`. The value is then JSON, and is encoded. If empty, it is sent as it is.",
+            ),
             Field("key-schema", "Schema of the key", Optional, ""),
             Field("headers", "Headers", Lines, "One `NAME=VALUE` on each line."),
             Field("partition", "Partition", Number(0), "Chosen by the key if empty."),
         ],
         line: produce,
+        suggested: own_subjects,
         then: |p| page("/records", p),
         ..PLAIN
     },
@@ -193,6 +202,17 @@ fn pairs<'a>(params: &'a Params, field: &str) -> Result<Vec<(&'a str, &'a str)>,
         pair => pair.ok_or_else(|| Trouble::input(format!("Line {number} of the {field} is not NAME=VALUE: '{line}'."))),
     };
     (1..).zip(params.get(field).lines()).filter(|(_, line)| !line.trim().is_empty()).map(pair).collect()
+}
+
+/// The subjects that serializers use for the topic. Its readers would fail on a record without them.
+fn own_subjects(visit: &mut Visit<'_>) -> Vec<(&'static str, String)> {
+    if !visit.params.has("topic") || visit.site.options.schemas.has_other_registry() {
+        return Vec::new();
+    }
+    let prefix = format!("{}-", visit.params.get("topic"));
+    let subjects = visit.kafka().ok().and_then(|client| client.schemas().subjects(&prefix, Deleted::Hidden).ok()).unwrap_or_default();
+    let own = [("schema", format!("{prefix}value")), ("key-schema", format!("{prefix}key"))];
+    own.into_iter().filter(|(_, name)| subjects.iter().any(|subject| subject.name == *name)).collect()
 }
 
 fn produce(params: &Params) -> Result<Line, Trouble> {

@@ -1,12 +1,14 @@
 //! Users, ACLs and quotas, and which rule decides a request.
 
+use coreline_reports::cluster::allowed::Allowed;
 use coreline_reports::embed::show_bytes;
 use coreline_reports::rights::{self, Rules};
 use coreline_reports::{quota, user};
-use coreline_wire::acl::{Acl, PatternType, Permission, WILDCARD};
+use coreline_wire::acl::{Acl, EVERYBODY, Operation, PatternType, Permission, WILDCARD};
 use maud::{Markup, html};
 
 use crate::changes::access::{DEFAULT, OPERATIONS, RESOURCES};
+use crate::changes::advice;
 use crate::changes::line::Line;
 use crate::layout::{Page, Section};
 use crate::params::link;
@@ -16,6 +18,8 @@ use crate::site::Visit;
 
 const TABS: &[(&str, &str)] =
     &[("/access", "Users"), ("/access/acls", "ACLs"), ("/access/quotas", "Quotas"), ("/access/check", "Check a request")];
+/// Options of `coreline acl check` with the labels of their fields.
+const CHECK_OPTIONS: &[(&str, &str)] = &[("host", "From address"), ("member-of", "Member of")];
 
 /// The tabs stay when one of them is refused, because each needs another right.
 fn frame(visit: &Visit<'_>, actions: Markup, body: Result<Markup, Trouble>) -> Page {
@@ -35,7 +39,7 @@ fn user_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
         @for user in shown { tr {
-            td.name { a href=(link("/access/acls", &[("q", &format!("User:{}", user.name))])) { (name(&user.name)) } }
+            td.name { a href=(link("/access/acls", &[("principal", &format!("User:{}", user.name))])) { (name(&user.name)) } }
             td { @for mechanism in user.mechanisms.keys() { (badge("plain", mechanism)) } }
             td.n {
                 (action(visit, "small", "Grant", "grant", &[("user", &user.name)]))
@@ -70,6 +74,14 @@ pub(super) fn acls(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 fn acl_list(visit: &mut Visit<'_>, mode: &str) -> Result<Markup, Trouble> {
     let mut all = Vec::from_iter(rights::describe(visit.kafka()?)?.iter().cloned());
     all.sort_by(|a, b| a.principal.cmp(&b.principal));
+    let principal = visit.params.get("principal");
+    all.retain(|acl| principal.is_empty() || [principal, EVERYBODY].contains(&acl.principal.as_str()));
+    let chosen = html! {
+        @if !principal.is_empty() {
+            input type="hidden" name="principal" value=(principal);
+            a.button href="/access/acls" title="Show the ACLs of all users" { (name(principal)) " ×" }
+        }
+    };
     all.retain(|acl| passes_filter(visit, &acl.principal) || passes_filter(visit, &acl.name));
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
@@ -88,7 +100,7 @@ fn acl_list(visit: &mut Visit<'_>, mode: &str) -> Result<Markup, Trouble> {
             (notice("warn", "The mode is `report`: everything is served, and what these ACLs would refuse is logged."))
         }
         .card {
-            (filter(visit, "Filter by user or name", html! {}))
+            (filter(visit, "Filter by user or name", chosen))
             @if all.is_empty() { (empty("No ACLs found", "Grant a user a role, such as producer or consumer of a topic.")) }
             @else { (table(&["Principal", "Permission", "Operation", "Resource", "Name", "Host", ""], rows)) (pager) }
         }
@@ -120,6 +132,10 @@ pub(super) fn quotas(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 fn quota_list(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
     let all = quota::describe(visit.kafka()?, &[])?;
+    // Brokers tell no rights to a user who may read settings and not describe the cluster.
+    if !visit.offers.cluster.has(Operation::Describe) {
+        visit.offers.cluster = Allowed::default();
+    }
     let (shown, pager) = paged(visit, "page", &all)?;
     let rows = html! {
         @for row in shown { tr {
@@ -185,7 +201,7 @@ fn decide(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
             h2 { @if is_allowed { "Allowed" } @else { "Denied" } }
             p { "Reason: " (sentence(ran.output["reason"].as_str().unwrap_or_default())) }
             @if !is_allowed && ran.output["mode"] == "report" { p.muted { "It is served nevertheless, because the mode is report." } }
-            @for note in &ran.notes { p.muted { (sentence(note)) } }
+            @for note in &ran.notes { p.muted { (sentence(&advice::for_form(note, CHECK_OPTIONS))) } }
         }
         (command(&line.shown()))
     })

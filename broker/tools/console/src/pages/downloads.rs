@@ -43,18 +43,19 @@ struct File<'a> {
 }
 
 impl File<'_> {
-    fn add(&mut self, record: &Fetched<'_>) -> Result<(), Trouble> {
+    fn add(&mut self, record: &Fetched<'_>, readings: &Readings) -> Result<(), Trouble> {
         match self.is_csv {
-            true => Ok(csv::write(record, &mut self.download)?),
+            true => Ok(csv::write(record, readings, &mut self.download)?),
             false => record::write_line(record, &mut self.download),
         }
     }
 }
 
 fn listed(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result<(), Trouble> {
+    let mut decoder = sieve::decoder(visit, &topic.name, file.is_csv)?;
     for (partition, offset) in records::places(visit.params.need("list")?)?.into_iter().take(ROWS) {
         let place = (record::partition(topic, partition.into())?, offset);
-        reader::one(visit.kafka()?, &place, &mut |record| file.add(record))?;
+        reader::one(visit.kafka()?, &place, &mut |record| file.add(record, &decoder.one(record)))?;
     }
     Ok(())
 }
@@ -72,7 +73,7 @@ fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result
     let bounds = range::bounds(visit.kafka()?, &partitions, committed)?;
     let start = records::start(params)?;
     let starts = records::starts(visit.kafka()?, params, start, &bounds)?;
-    let decoder = sieve::decoder(visit, &topic.name, filter.is_some())?;
+    let decoder = sieve::decoder(visit, &topic.name, filter.is_some() || file.is_csv)?;
     let mut sieve = Sieve { filter, since_ms: records::since_ms(start), decoder, memory: &visit.site.memory };
     let mut export = Export { committed, file, records: 0, flushed: Instant::now(), is_lowered: false };
     for ((partition, bounds), first) in bounds.iter().zip(starts.values()) {
@@ -121,7 +122,7 @@ impl Export<'_, '_> {
         Ok(())
     }
 
-    /// The search sees the decoded record, and the file gets the stored one.
+    /// The search sees the decoded record, and JSON lines get the stored one.
     fn add(&mut self, record: &Fetched<'_>, readings: &Readings, verdict: MatchResult) -> Result<(), Trouble> {
         let passing = readings.iter().find(|reading| matches!(reading, Reading::Failed { is_passing: true, .. })).and_then(Reading::doubt);
         if let Some(why) = passing.filter(|_| verdict == MatchResult::Doubt(Doubt::Undecoded)) {
@@ -132,7 +133,7 @@ impl Export<'_, '_> {
             return Ok(());
         }
         self.records += 1;
-        self.file.add(record)
+        self.file.add(record, readings)
     }
 
     /// Gives way to producers as a search does.

@@ -1,9 +1,11 @@
 //! Groups: the list, and one group with its partitions and members. Lag is shown in records and as the age of the next record.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use coreline_health::activity::Subject;
+use coreline_reports::cluster::allowed::Allowed;
 use coreline_reports::embed::{DescribedMember, GroupDetail, LagRow, Listed, Partial, Peek, activity};
 use coreline_reports::group::lag;
 use coreline_reports::now_ms;
@@ -12,15 +14,15 @@ use maud::{Markup, html};
 use super::trends;
 use crate::layout::{Page, Section};
 use crate::limits::{REMEMBERED_MAX, ROWS};
-use crate::locked;
 use crate::params::link;
 use crate::parts::{
-    NONE, action, badge, card, count, duration, empty, figures, filter, known, left_out, name, notice, number, paged, passes_filter, table,
-    topic_link,
+    NONE, action, at_least, badge, card, count, duration, empty, figures, filter, known, left_out, name, notice, number, paged,
+    passes_filter, table, topic_link,
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
 use crate::sorting::{self, Column, Rank, Sorting};
+use crate::{locked, outage};
 
 /// The age of lag takes a fetch for each group, which is too much for all of them.
 const COLUMNS: &[Column] = &[
@@ -48,12 +50,13 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (total, [stable, idle]) = (all.len(), ["Stable", "Empty"].map(|state| all.iter().filter(|group| group.state == state).count()));
     let totals = [("Groups", total), ("Stable", stable), ("Rebalancing", total - stable - idle), ("Empty", idle)];
     all.retain(|group| passes_filter(visit, &group.group));
+    let lost = lost(visit)?;
     let body = html! {
         (figures(&totals.map(|(what, n)| (what, number(n as i64)))))
-        div { (left_out(&missing, "groups")) }
+        div { (left_out(&missing, "groups")) (lost) }
         .card {
             (filter(visit, "Filter groups", sorting::kept(visit)))
-            @if all.is_empty() && !missing.is_empty() {
+            @if all.is_empty() && !(missing.is_empty() && lost.0.is_empty()) {
                 (empty("No group is known", "The nodes that are left out may have some. See the Overview."))
             } @else if total == 0 {
                 (empty("No groups yet", "A group appears when a consumer joins it: `coreline consume TOPIC --group NAME`."))
@@ -67,6 +70,23 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     Ok(Page::new(Section::Groups, "Groups", body).live(items))
 }
 
+/// A notice if no node coordinates some groups, which are then in no list.
+pub(super) fn lost(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
+    outage::leaderless(visit, "Groups may be missing, because `__consumer_offsets` has gaps", |topic| topic == "__consumer_offsets")
+}
+
+/// Notices on the nodes because of which lags of these groups are not known.
+fn gaps(visit: &mut Visit<'_>, details: &[GroupDetail]) -> Result<Markup, Trouble> {
+    let unknown = details.iter().flat_map(|detail| &detail.partitions).filter(|row| row.lag.is_none());
+    let topics = BTreeSet::from_iter(unknown.map(|row| row.topic.as_str()));
+    Ok(html! {
+        @if !topics.is_empty() {
+            (left_out(&details[0].left_out, "offsets"))
+            (outage::leaderless(visit, "The lag is not known", |topic| topics.contains(topic))?)
+        }
+    })
+}
+
 /// A page of groups with their lag, in all topics or in one.
 pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&str>) -> Result<Markup, Trouble> {
     let sorting = Sorting::of(visit, COLUMNS)?;
@@ -74,7 +94,7 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&st
     let (shown, pager) = paged(visit, "page", &all)?;
     // The list is worth showing without them.
     let (details, failure) = match details(visit, shown, topic) {
-        Err(trouble) if trouble.status == 502 => (Vec::new(), Some(trouble)),
+        Err(trouble) if trouble.status == 502 => (Vec::new(), Some(outage::explained(visit, trouble))),
         details => (details?, None),
     };
     let mut ages = Ages::new();
@@ -99,7 +119,7 @@ pub(super) fn listing(visit: &mut Visit<'_>, all: Vec<Listed>, topic: Option<&st
     Ok(html! {
         div {
             @if let Some(trouble) = &failure { (notice("warn", &format!("Lags and members are not known: {}", trouble.why))) }
-            @if let Some(detail) = details.first() { (left_out(&detail.left_out, "offsets")) }
+            (gaps(visit, &details)?)
         }
         (sorting.table(visit, rows)) (pager)
     })
@@ -127,6 +147,8 @@ fn sorted(visit: &mut Visit<'_>, sorting: &Sorting, groups: Vec<Listed>, topic: 
         }
         let details = details(visit, some, topic)?;
         let number = |detail: &GroupDetail| match sorting.by {
+            // It may be the largest.
+            "lag" if detail.unknown_lags() > 0 => f64::INFINITY,
             "lag" => detail.partitions.iter().filter_map(|row| row.lag).sum::<i64>() as f64,
             _ => detail.members as f64,
         };
@@ -145,8 +167,7 @@ fn sorted(visit: &mut Visit<'_>, sorting: &Sorting, groups: Vec<Listed>, topic: 
 
 /// The sum over the partitions that are shown. It is a lower bound if the lag of one is not known.
 fn total_lag(detail: &GroupDetail) -> String {
-    let sum = number(detail.partitions.iter().filter_map(|row| row.lag).sum());
-    if detail.unknown_lags() > 0 { format!("≥ {sum}") } else { sum }
+    at_least(detail.partitions.iter().filter_map(|row| row.lag).sum(), detail.unknown_lags() == 0, number)
 }
 
 fn state(state: &str) -> Markup {
@@ -162,11 +183,12 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let id = visit.params.need("group")?;
     let missing = || Trouble::new(404, format!("Group '{id}' does not exist."));
     let group = visit.kafka()?.describe_group(id)?.ok_or_else(missing)?;
+    visit.offers.group = Allowed::on_group(visit.kafka()?, &group);
     let offset = if group.is_share() { "#Start offset" } else { "#Committed" };
     let listed =
         Listed { group: id.into(), state: group.state, kind: group.kind.into(), protocol: String::new(), coordinator: group.coordinator };
     let (detail, mut ages) = (lag::details(visit.kafka()?, &[listed])?.pop().ok_or_else(missing)?, Ages::new());
-    let lag = total_lag(&detail);
+    let (lag, gaps) = (total_lag(&detail), gaps(visit, std::slice::from_ref(&detail))?);
     let history = activity::fetch(visit.kafka()?, &Subject::Group(id.to_owned())).unwrap_or_default();
     let body = html! {
         (figures(&[
@@ -177,7 +199,8 @@ pub(super) fn one(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             ("Assignor", known(Some(detail.assignor).filter(|name| !name.is_empty()))),
             ("Coordinator", format!("node {}", detail.coordinator)),
         ]))
-        div { (left_out(&detail.left_out, "offsets")) (trends::lag(&history, &detail.partitions)) }
+        div { (gaps) }
+        div { (trends::lag(&history, &detail.partitions)) }
         (card("Partitions", partitions(visit, &detail.partitions, offset, &mut ages)?))
         (card("Members", members(visit, &group.members)?))
     };
@@ -206,7 +229,7 @@ fn partitions(visit: &mut Visit<'_>, all: &[LagRow], offset: &str, ages: &mut Ag
             }
             td.n { (known(row.end)) }
             td.n { (known(row.lag.map(number))) }
-            td { progress value=(row.lag.unwrap_or(0)) max=(most) aria-label="Lag beside the largest" {} }
+            td { @if let Some(lag) = row.lag { progress value=(lag) max=(most) aria-label="Lag beside the largest" {} } }
             td.n { (known(ages.of(visit, row).map(duration))) }
             td.name { (name(row.client_id.as_deref().unwrap_or(NONE))) }
         } }
@@ -253,9 +276,10 @@ impl Ages {
         let mut behind: Vec<&LagRow> = rows.iter().filter(|row| row.lag.is_some_and(|lag| lag > 0)).collect();
         behind.sort_by_key(|row| Reverse(row.lag));
         let ages: Vec<i64> = behind.iter().take(PARTITIONS_AGED).filter_map(|row| self.of(visit, row)).collect();
+        let are_lags_known = rows.iter().all(|row| row.lag.is_some());
         match ages.iter().max() {
-            Some(age) if ages.len() < behind.len() => format!("≥ {}", duration(*age)),
-            age => known(age.copied().or(behind.is_empty().then_some(0)).map(duration)),
+            None if are_lags_known && !behind.is_empty() => NONE.to_owned(),
+            age => at_least(age.copied().unwrap_or(0), are_lags_known && ages.len() == behind.len(), duration),
         }
     }
 

@@ -13,11 +13,16 @@ pub(crate) mod record;
 mod records;
 mod schemas;
 mod search;
+mod stopping;
 mod tier;
 mod topics;
 mod trends;
+mod troubleshooting;
 mod verdict;
 
+use coreline_reports::cluster::allowed::Allowed;
+
+use crate::layout::Section;
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
 
@@ -50,10 +55,14 @@ pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
         "/access/acls" => access::acls,
         "/access/quotas" => access::quotas,
         "/access/check" => access::check,
+        "/troubleshooting" => troubleshooting::page,
         "/metrics" | "/health" | "/ready" => {
             return Err(Trouble::new(404, "This is the console. Metrics and probes are on `admin.listen`."));
         }
         _ => return Err(Trouble::new(404, "The console has no such page.")),
     };
+    if matches!(Section::of(&visit.request.path), Section::Overview | Section::Access) {
+        visit.offers.cluster = Allowed::on_cluster(visit.kafka()?);
+    }
     Ok(page(visit)?.reply(visit))
 }

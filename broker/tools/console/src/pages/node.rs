@@ -9,7 +9,7 @@ use coreline_reports::now_ms;
 use coreline_text::figures::list;
 use maud::{Markup, html};
 
-use super::{overview, topics, trends};
+use super::{overview, stopping, topics, trends};
 use crate::layout::{Page, Section};
 use crate::params::link;
 use crate::parts::{
@@ -21,12 +21,12 @@ use crate::site::Visit;
 
 const TABS: &[(&str, &str)] = &[("/node", "Status"), ("/node/partitions", "Partitions"), ("/node/settings", "Settings")];
 
-/// The node that the request names, and the state of its cluster.
-fn named(visit: &mut Visit<'_>) -> Result<(NodeRow, State), Trouble> {
+/// The node that the request names, the others, and the state of their cluster.
+fn named(visit: &mut Visit<'_>) -> Result<(NodeRow, Vec<NodeRow>, State), Trouble> {
     let id = visit.params.number("node")?;
-    let (rows, state) = nodes::read(visit.kafka()?)?;
-    let node = rows.into_iter().find(|row| i64::from(row.id) == id);
-    Ok((node.ok_or_else(|| Trouble::new(404, format!("There is no node {id} in this cluster.")))?, state))
+    let (mut rows, state) = nodes::read(visit.kafka()?)?;
+    let place = rows.iter().position(|row| i64::from(row.id) == id);
+    Ok((rows.remove(place.ok_or_else(|| Trouble::new(404, format!("There is no node {id} in this cluster.")))?), rows, state))
 }
 
 fn frame(visit: &Visit<'_>, node: &NodeRow, state: &State, body: Markup) -> Page {
@@ -48,7 +48,7 @@ fn frame(visit: &Visit<'_>, node: &NodeRow, state: &State, body: Markup) -> Page
 }
 
 pub(super) fn status(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let (node, state) = named(visit)?;
+    let (node, others, state) = named(visit)?;
     let mut activity = activity::fetch(visit.kafka()?, &Subject::Node)?;
     activity.nodes.retain(|one| one.node == node.id);
     activity.missing.retain(|one| one.node == node.id);
@@ -69,6 +69,7 @@ pub(super) fn status(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         }
     };
     let body = html! {
+        (stopping::verdicts(visit, std::slice::from_ref(&node), &others, &state))
         (card("About", facts))
         @if own.is_some() { (trends::traffic(&activity)) }
         @else if activity.missing.is_empty() { (notice("warn", "The node is down, so its version and its traffic are not known.")) }
@@ -78,7 +79,7 @@ pub(super) fn status(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let (node, state) = named(visit)?;
+    let (node, _, state) = named(visit)?;
     let mut all: Vec<_> = state.partitions.iter().filter(|p| p.is_on(node.id) && passes_filter(visit, &p.name.0)).collect();
     all.sort_by_key(|p| (p.in_sync.contains(&node.id), p.internal));
     let (shown, pager) = paged(visit, "page", &all)?;
@@ -105,7 +106,7 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 }
 
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
-    let (node, state) = named(visit)?;
+    let (node, _, state) = named(visit)?;
     let mut all = configs::describe(visit.kafka()?, &Resource::Broker(node.id), None)?;
     all.retain(|row| passes_filter(visit, &row.name));
     all.sort_by_key(|row| row.source == "default");

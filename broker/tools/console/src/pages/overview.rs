@@ -8,16 +8,16 @@ use coreline_reports::now_ms;
 use coreline_text::figures::list;
 use maud::{Markup, html};
 
-use super::trends;
+use super::{stopping, trends, troubleshooting};
 use crate::layout::{Page, Section};
-use crate::locked;
 use crate::params::link;
 use crate::parts::{
-    NONE, action, badge, card, count, duration, empty, figures, known, left_out, name, number, or_notice, paged, sentence, table,
+    NONE, action, at_least, badge, card, count, duration, empty, figures, known, left_out, name, number, or_notice, paged, sentence, table,
     topic_link,
 };
 use crate::reply::Trouble;
 use crate::site::Visit;
+use crate::{locked, outage};
 
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let health = health::look(visit.kafka()?)?;
@@ -36,7 +36,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let body = html! {
         (verdict(&health))
         (or_notice(cluster.and_then(|(rows, state)| Ok(html! {
-            (totals(visit, &rows, &state)) (nodes(visit, &rows)?) (moves(visit, &state)?)
+            (stopping::verdicts(visit, &rows, &rows, &state)) (totals(visit, &rows, &state)) (nodes(visit, &rows)?) (moves(visit, &state)?)
         }))))
         @if !health.unwell.is_empty() { (unwell(visit, &health)?) }
         (or_notice(activity.map(|activity| trends::traffic(&activity))))
@@ -60,7 +60,10 @@ fn verdict(health: &Health) -> Markup {
                 @for finding in all {
                     .finding { (badge(tone, kind)) div {
                         p { (sentence(&finding.what)) }
-                        p.muted { "Next: " (sentence(&finding.next)) @if !finding.see.is_empty() { " See " (finding.see) "." } }
+                        p.muted {
+                            "Next: " (sentence(finding.next.trim_end_matches('.'))) "."
+                            @if !finding.see.is_empty() { " See " (troubleshooting::link(&finding.see)) "." }
+                        }
                     } }
                 }
             }
@@ -70,13 +73,14 @@ fn verdict(health: &Health) -> Markup {
 
 fn totals(visit: &Visit<'_>, rows: &[NodeRow], state: &State) -> Markup {
     let topics = state.partitions.iter().filter(|p| p.name.1 == 0 && !p.internal).count();
+    let stored = rows.iter().filter_map(|row| row.bytes).sum();
     html! {
         (figures(&[
             ("Live nodes", format!("{} of {}", rows.iter().filter(|row| row.state == "live").count(), rows.len())),
             ("Controller", known(state.controller.map(|id| format!("node {id}")))),
             ("Topics", number(topics as i64)),
             ("Partitions", number(state.partitions.iter().filter(|p| !p.internal).count() as i64)),
-            ("Stored, with replicas", show_bytes(rows.iter().filter_map(|row| row.bytes).sum())),
+            ("Stored, with replicas", at_least(stored, rows.iter().all(|row| row.bytes.is_some()), show_bytes)),
         ]))
         @if topics == 0 {
             .card.empty {
@@ -163,7 +167,8 @@ fn transactions(visit: &mut Visit<'_>) -> Result<Markup, Trouble> {
     let Partial { found: mut all, left_out: missing } = visit.kafka()?.reachable_transactions(|_| true)?;
     all.retain(|one| one.started_ms.is_some());
     all.sort_by_key(|one| one.started_ms);
-    let missing = left_out(&missing, "transactions");
+    let gap = "Transactions may be missing, because `__transaction_state` has gaps";
+    let missing = html! { (left_out(&missing, "transactions")) (outage::leaderless(visit, gap, |topic| topic == "__transaction_state")?) };
     if all.is_empty() {
         return Ok(match () {
             () if !missing.0.is_empty() => missing,

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use coreline_reports::cluster::allowed::Allowed;
 use coreline_reports::decode::{Reading, Readings, show_schema};
 use coreline_reports::embed::{Fetched, Partition, Topic, show_bytes, write_json};
 use coreline_schema::json::is_valid;
@@ -13,7 +14,7 @@ use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
 use crate::outlet::Download;
 use crate::params::{Params, link};
 use crate::parts::{action, count, name, notice, table, time, topic_link};
-use crate::records::{bytes, json, reader, sieve};
+use crate::records::{bytes, fate, json, reader, sieve};
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
 
@@ -44,10 +45,16 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (at, view, mut content) = (named(visit)?, visit.params.choice("view", VIEWS)?, html! {});
     let mut decoder = sieve::decoder(visit, &at.0.0, matches!(view, "auto" | "json"))?;
     let has_links = !visit.site.options.schemas.has_other_registry();
+    let mut has_producer = false;
     reader::one(visit.kafka()?, &at, &mut |record| {
+        has_producer = record.producer_id >= 0;
         content = show(record, &decoder.one(record), view, has_links);
         Ok(())
     })?;
+    let fate = if has_producer { fate::uncommitted(visit.kafka()?, &at.0, [at.1].into())?.remove(&at.1) } else { None };
+    visit.offers.topic = Allowed::on_topic(visit.kafka()?, &at.0.0);
+    // Who may not write here may still resend to another topic.
+    let target = if visit.offers.has("produce") { at.0.0.as_str() } else { "" };
     let own = ["topic", "partition", "offset"].map(|field| (field, visit.params.get(field)));
     let body = html! {
         .card { .detail {
@@ -59,8 +66,9 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
                 }
                 a.button.small href=(visit.here(&[("view", "")])) { "Link" }
                 @for (part, title) in PARTS { a.button.small href=(link(&link("/record/download", &own), &[("part", part)])) { (title) } }
-                (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", own[0].1)]))
+                @if fate.is_none() { (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", target)])) }
             }
+            @if let Some(fate) = fate { (notice("warn", fate.explanation())) }
             (content)
         } }
     };

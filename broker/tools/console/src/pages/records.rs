@@ -1,12 +1,12 @@
 //! The records of a topic: newest, from an offset or a time, live, and searched. The address holds the whole state of a search.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use coreline_reports::coding::hex;
 use coreline_reports::decode::{SchemaId, show_schema};
 use coreline_reports::embed::{Bounds, Cluster, KeyHome, Partition, Point, Topic, parse_point, show_bytes};
-use coreline_reports::{now_ms, partition_list, range, topic};
+use coreline_reports::{now_ms, partition_list, range};
 use maud::{Markup, html};
 
 use super::search::{self, NO_PROGRESS, Progress};
@@ -16,15 +16,15 @@ use crate::layout::Page;
 use crate::limits::{BROWSE_MAX, PARTITIONS_READ_MAX, ROWS, SEARCH_MAX, SEARCH_STEP_MAX};
 use crate::params::{Params, link};
 use crate::parts::{count, empty, notice, select, table, time};
-use crate::records::bytes;
 use crate::records::filter::{Filter, KINDS, PLACES};
 use crate::records::reader::{Effort, PREVIEW_BYTES, Preview, Reader, Row};
 use crate::records::scan::{Log, Ranges, scan};
 use crate::records::sieve::{self, FORM_FIELDS, FORMS, Sieve};
 use crate::records::tally::Claim;
+use crate::records::{bytes, fate};
 use crate::reply::Trouble;
 use crate::site::Visit;
-use crate::{Work, times};
+use crate::{Work, outage, times};
 
 const STARTS: &[(&str, &str)] =
     &[("newest", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time"), ("live", "Live tail")];
@@ -140,11 +140,38 @@ pub(super) fn chosen(params: &Params, topic: &Topic, warnings: &mut Vec<String>)
         wanted.truncate(PARTITIONS_READ_MAX);
         warnings.push(format!("Only the first {PARTITIONS_READ_MAX} partitions are read. Name others in the field Partitions."));
     }
-    let led = topics::led(&topic.name, &wanted);
-    warnings.extend(
-        (led.len() < wanted.len()).then(|| format!("Left out: {} without a leader.", count(wanted.len() - led.len(), "partition"))),
-    );
-    Ok(led)
+    warnings.extend(outage::without_leader(wanted.iter()).map(|lost| format!("Left out: {lost}")));
+    Ok(topics::led(&topic.name, &wanted))
+}
+
+/// The bounds of the partitions whose leaders answer.
+fn bounds(
+    client: &mut Cluster,
+    partitions: &[Partition],
+    committed: bool,
+    is_live: bool,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<Partition, Bounds>, Trouble> {
+    // All that is written comes first, so that new records cannot pass for an open transaction.
+    let (written, silent) = range::reachable_bounds(client, partitions, committed && is_live)?;
+    warnings.extend(silent.iter().map(|one| outage::silent("records", one)));
+    if is_live || !committed {
+        return Ok(written);
+    }
+    let bounds = range::bounds(client, &Vec::from_iter(written.keys().cloned()), true)?;
+    if bounds.values().zip(written.values()).any(|(readable, written)| written.end > readable.end) {
+        warnings.push("An open transaction holds back newer records. Choose All under Transactions to see them.".into());
+    }
+    Ok(bounds)
+}
+
+fn mark_uncommitted(client: &mut Cluster, topic: &str, rows: &mut [Row]) -> Result<(), Trouble> {
+    for partition in BTreeSet::from_iter(rows.iter().map(|row| row.partition)) {
+        let offsets = rows.iter().filter(|row| row.partition == partition).map(|row| row.offset).collect();
+        let fates = fate::uncommitted(client, &(topic.to_owned(), partition), offsets)?;
+        rows.iter_mut().filter(|row| row.partition == partition).for_each(|row| row.fate = fates.get(&row.offset).copied());
+    }
+    Ok(())
 }
 
 fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
@@ -166,12 +193,7 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
     let decoder = sieve::decoder(visit, &topic.name, filter.is_some() || !shows_stored)?;
     let to_lower = (visit.request.work() == Work::Search).then_some(&*visit.site.process);
     let client = visit.kafka()?;
-    // First, so that new records cannot pass for an open transaction.
-    let written = if is_live { BTreeMap::new() } else { topic::ends(client, &partitions)? };
-    let bounds = range::bounds(client, &partitions, committed)?;
-    if bounds.iter().any(|(partition, bounds)| written.get(partition).is_some_and(|end| *end > bounds.end)) {
-        warnings.push("An open transaction holds back newer records. Choose All under Transactions to see them.".into());
-    }
+    let bounds = bounds(client, &partitions, committed, is_live, &mut warnings)?;
     let (starts, since_ms) = (starts(client, params, start, &bounds)?, since_ms(start));
     let ranges = bounds.iter().zip(starts.values()).filter_map(|(((_, index), bounds), first)| {
         let offsets = match cursor.get(index) {
@@ -203,7 +225,10 @@ fn find(visit: &mut Visit<'_>, topic: &Topic) -> Result<Found, Trouble> {
         bound,
         effort: Effort { tally, ..Effort::default() },
     };
-    let (rows, rest) = scan(&mut reader, ranges, is_backward)?;
+    let (mut rows, rest) = scan(&mut reader, ranges, is_backward)?;
+    if !committed {
+        mark_uncommitted(reader.client, &topic.name, &mut rows)?;
+    }
     if reader.is_spent() && rows.len() == reader.rows_max && rest.len() > 1 {
         warnings
             .push("Not all partitions were read far enough to sort them. The next page has the rest; or choose fewer partitions.".into());
@@ -292,6 +317,8 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
                     (empty("Nothing so far", "If you know when the record was written, a start near that time finds it sooner."))
                 } @else if let Some(claim) = &found.claim {
                     (verdict::nothing_found(params, claim, found.reach))
+                } @else if found.progress.has_gaps {
+                    (empty("No record could be read", "There may be some in what is left out. See above."))
                 } @else {
                     (empty("No records here", &format!("Choose another start, or send one: `coreline produce {topic} -v hello`.")))
                 }
@@ -333,10 +360,14 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
     let start = [("since", since.as_str()), ("starts", found.starts.as_str())];
     let next: Vec<(&str, &str)> = carried.chain([("cursor", cursor.as_str()), ("home", home.as_str())]).chain(start).collect();
     let has_more = !cursor.is_empty() || !progress.is_first_page;
+    let forms = FORM_FIELDS.map(|field| (field, params.get(field)));
+    let csv = link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv"), forms[0], forms[1]]);
     html! {
         span role=[runs_on.then_some("status")] {
             (count(progress.listed.len(), "record"))
+            @if has_more && !is_cut_short { " on this page" @if params.has("q") { "," } }
             @if params.has("q") { " found after reading " (count(effort.tally.records, "record")) }
+            @if params.has("q") && !cursor.is_empty() && !is_cut_short { ". More may match." }
             @if is_cut_short {
                 @let bytes = show_bytes(i64::try_from(progress.bytes).unwrap_or(i64::MAX));
                 b.when-stopped { ", stopped after " (bytes) }
@@ -346,13 +377,15 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
         }
         // One place for all links, so that Stop stays the same element while they appear.
         .actions {
-            @if !listed.is_empty() {
-                a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) { "Download" }
-                a.button.small href=(link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv")])) { "CSV" }
-            }
             @if has_more && !listed.is_empty() {
                 a.button.small href=(export(params, &start, "jsonl")) title=(EXPORT_HINT) { "Download all" }
                 a.button.small href=(export(params, &start, "csv")) title=(EXPORT_HINT) { "All as CSV" }
+            }
+            @if !listed.is_empty() {
+                a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) {
+                    @if has_more { "Download page" } @else { "Download" }
+                }
+                a.button.small href=(csv) { @if has_more { "Page as CSV" } @else { "CSV" } }
             }
         }
         @if runs_on {
@@ -390,7 +423,10 @@ fn row(params: &Params, row: &Row) -> Markup {
             td.n { (row.partition) }
             td.n { (row.offset) }
             td.mono.key { (preview(&row.key)) }
-            td.mono.value { (preview(&row.value)) }
+            td.mono.value {
+                @if let Some(fate) = row.fate { span.badge.warn title=(fate.explanation()) { (fate.label()) } " " }
+                (preview(&row.value))
+            }
             td.n.muted { (show_bytes(row.bytes as i64)) }
         }
     }

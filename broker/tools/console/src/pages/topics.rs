@@ -6,6 +6,7 @@ use std::time::Instant;
 use coreline_client::configs::{self, ConfigRow, Resource};
 use coreline_client::metadata::Topics;
 use coreline_health::activity::{Activity, Rates, Subject};
+use coreline_reports::cluster::allowed::Allowed;
 use coreline_reports::embed::{Partition, Topic, TopicPartition, activity, show_bytes};
 use coreline_reports::group::lag;
 use coreline_reports::{range, topic};
@@ -251,6 +252,12 @@ pub(super) fn named(visit: &mut Visit<'_>) -> Result<Topic, Trouble> {
     topic::find(visit.kafka()?, name)?.ok_or_else(|| Trouble::new(404, format!("Topic '{name}' does not exist.")))
 }
 
+fn learn_offers(visit: &mut Visit<'_>, topic: &Topic) -> Result<(), Trouble> {
+    visit.offers.topic = Allowed::on_topic(visit.kafka()?, &topic.name);
+    visit.offers.cluster = Allowed::on_cluster(visit.kafka()?);
+    Ok(())
+}
+
 /// A page of one topic. Only a live one can show a rate.
 pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: Markup) -> Result<Page, Trouble> {
     let activity = is_live.then(|| activity(visit, &Subject::Topic(topic.name.clone()))).transpose()?;
@@ -259,6 +266,7 @@ pub(super) fn frame(visit: &mut Visit<'_>, topic: &Topic, is_live: bool, body: M
 
 fn frame_with(visit: &mut Visit<'_>, topic: &Topic, activity: Option<&Activity>, body: Markup) -> Result<Page, Trouble> {
     let own = [("topic", topic.name.as_str())];
+    learn_offers(visit, topic)?;
     let size = known(topic_sizes(visit, std::slice::from_ref(topic))?[0].map(show_bytes));
     let settings = configs::describe(visit.kafka()?, &Resource::Topic(topic.name.clone()), None).unwrap_or_default();
     let setting = |name: &str| settings.iter().find(|row| row.name == name);
@@ -331,17 +339,19 @@ pub(super) fn readers(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let all = visit.kafka()?.reachable_groups()?;
     let groups = lag::readers(visit.kafka()?, &all.found, &topic.name)?;
+    let lost = super::groups::lost(visit)?;
     let body = match groups.is_empty() {
-        true if !all.left_out.is_empty() => empty("No reader is known", "The nodes that are left out may have some."),
+        true if !all.left_out.is_empty() || !lost.0.is_empty() => empty("No reader is known", "The nodes that are left out may have some."),
         true => empty("No group reads this topic", &format!("Start one with `coreline consume {} --group NAME`.", topic.name)),
         false => super::groups::listing(visit, groups, Some(&topic.name))?,
     };
-    frame(visit, &topic, false, html! { div { (left_out(&all.left_out, "groups")) } .card { (body) } })
+    frame(visit, &topic, false, html! { div { (left_out(&all.left_out, "groups")) (lost) } .card { (body) } })
 }
 
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = named(visit)?;
     let mut all = configs::describe(visit.kafka()?, &Resource::Topic(topic.name.clone()), None)?;
+    learn_offers(visit, &topic)?;
     all.sort_by_key(|row| (row.source != "topic", row.source == "default"));
     let rows = html! {
         @for row in &all { tr {

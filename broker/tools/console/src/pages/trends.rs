@@ -6,7 +6,7 @@ use coreline_reports::now_ms;
 use maud::{Markup, html};
 
 use super::charts::clock;
-use crate::parts::{card, count, name, notice, number, rate};
+use crate::parts::{at_least, card, count, name, notice, number, rate};
 
 /// The shortest time that a chart shows.
 const SPAN_MIN_MS: i64 = 2 * 60_000;
@@ -57,8 +57,7 @@ pub(super) fn lag(activity: &Activity, partitions: &[LagRow]) -> Markup {
     // A lag that is not known ends the line, and the caption has the part that is known.
     let present = |topic: &str| {
         let lags = || partitions.iter().filter(|row| row.topic == topic).map(|row| row.lag);
-        let sum = number(lags().flatten().sum());
-        (now_ms, if lags().all(|lag| lag.is_some()) { sum } else { format!("≥ {sum}") })
+        (now_ms, at_least(lags().flatten().sum(), lags().all(|lag| lag.is_some()), number))
     };
     let mut topics: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).map(|rows| (&rows[0].topic, history(rows))).collect();
     topics.retain(|(_, points)| !points.is_empty());

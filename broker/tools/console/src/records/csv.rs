@@ -5,6 +5,7 @@
 use std::io::{self, Write};
 
 use coreline_reports::coding::base64;
+use coreline_reports::decode::{Reading, Readings};
 use coreline_reports::embed::{Fetched, show_time};
 
 use super::bytes::is_binary;
@@ -16,11 +17,11 @@ const BASE64_PIECE_BYTES: usize = 3 << 10;
 /// A spreadsheet keeps so many digits of a number.
 const EXACT_DIGITS_MAX: usize = 15;
 
-pub(crate) fn write(record: &Fetched<'_>, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(record: &Fetched<'_>, [key, value]: &Readings, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{},{},{},", record.partition, record.offset, show_time(record.timestamp))?;
-    let key_encoding = cell(record.key, out)?;
+    let key_encoding = shown(record.key, key, out)?;
     out.write_all(b",")?;
-    let value_encoding = cell(record.value, out)?;
+    let value_encoding = shown(record.value, value, out)?;
     out.write_all(b",")?;
     if !record.headers.is_empty() {
         out.write_all(b"\"")?;
@@ -30,7 +31,14 @@ pub(crate) fn write(record: &Fetched<'_>, out: &mut dyn Write) -> io::Result<()>
     write!(out, ",{key_encoding},{value_encoding}\r\n")
 }
 
-/// Returns the name of the encoding.
+/// A key or a value as a list shows it. Returns the name of the encoding.
+fn shown(stored: Option<&[u8]>, reading: &Reading, out: &mut dyn Write) -> io::Result<&'static str> {
+    match reading.text() {
+        Some(text) => cell(Some(text.as_bytes()), out).map(|encoding| if encoding == "text" { "decoded" } else { encoding }),
+        None => cell(stored, out),
+    }
+}
+
 fn cell(bytes: Option<&[u8]>, out: &mut dyn Write) -> io::Result<&'static str> {
     let Some(bytes) = bytes else { return Ok("null") };
     let text = str::from_utf8(bytes).ok().filter(|_| !is_binary(bytes));

@@ -2,10 +2,11 @@
 //!
 //! `sieve` decodes what is fetched. `filter` judges a record. It reads the search as text or a regular expression (`text`), or as
 //! conditions on JSON fields (`query`, `fields`).
-//! `tally` adds up the verdicts, and decides what a search without a match may claim.
+//! `tally` adds up the verdicts, and decides what a search without a match may claim. `fate` tells aborted records from committed ones.
 
 pub(crate) mod bytes;
 pub(crate) mod csv;
+pub(crate) mod fate;
 mod fields;
 pub(crate) mod filter;
 pub(crate) mod json;

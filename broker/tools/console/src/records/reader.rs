@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use coreline_reports::decode::{Part, Reading, SchemaId};
 use coreline_reports::embed::{Cluster, Fetched, Partition, Peek};
 
+use super::fate::Fate;
 use super::filter::{Doubt, MatchResult};
 use super::scan::{Log, Seen};
 use super::sieve::Sieve;
@@ -32,6 +33,8 @@ pub(crate) struct Row {
     pub(crate) key: Option<Preview>,
     pub(crate) value: Option<Preview>,
     pub(crate) bytes: usize,
+    /// Set later, if the record is not committed.
+    pub(crate) fate: Option<Fate>,
 }
 
 /// The beginning of a key or a value: decoded, or else as it is stored.
@@ -85,7 +88,15 @@ impl Log<Row> for Reader<'_> {
             let (&Fetched { offset, timestamp, .. }, bytes) = (record, size(record));
             let preview = |part: Part| Some(Preview::of(part.of(record)?, &readings[part as usize], self.shows_stored));
             let is_wanted = judged.verdict == MatchResult::Match;
-            let row = is_wanted.then(|| Row { partition, offset, timestamp, key: preview(Part::Key), value: preview(Part::Value), bytes });
+            let row = is_wanted.then(|| Row {
+                partition,
+                offset,
+                timestamp,
+                key: preview(Part::Key),
+                value: preview(Part::Value),
+                bytes,
+                fate: None,
+            });
             if judged.verdict == MatchResult::Doubt(Doubt::Undecoded) && self.effort.undecoded.is_none() {
                 self.effort.undecoded = readings.iter().rev().find_map(Reading::doubt).map(str::to_owned);
             }
