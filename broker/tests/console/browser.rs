@@ -9,7 +9,7 @@ use coreline_testkit::{PATIENCE, cli, needs, process};
 
 use crate::CORELINE;
 use crate::decoding::{ORDER, ORDER_HEX, register_order, send};
-use crate::visitor::{Node, SECURED};
+use crate::visitor::{Node, SECURED, Visitor};
 
 pub(crate) const CHROMIUM: &str = "chromium-headless-shell";
 pub(crate) static PLAYWRIGHT: Recipe = Recipe {
@@ -53,8 +53,14 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
 
 /// Runs a script against the console of a node.
 pub(crate) fn drive(program: &[String], node: &Node) {
+    drive_with(program, &node.visitor(), &[]);
+}
+
+/// The same with further arguments. The script may run `coreline`.
+pub(crate) fn drive_with(program: &[String], visitor: &Visitor, arguments: &[&str]) {
     let mut command = Command::new(&program[0]);
-    command.args(&program[1..]).arg(chromium()).arg(format!("http://{}", node.visitor().address));
+    command.args(&program[1..]).arg(chromium()).arg(format!("http://{}", visitor.address));
+    command.args(arguments).env("XDG_CONFIG_HOME", "/nonexistent").env_remove("CORELINE_PROFILE");
     let output = process::run(&mut command, PATIENCE).unwrap();
     assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
 }

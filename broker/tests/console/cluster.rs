@@ -10,7 +10,7 @@ use crate::visitor::Visitor;
 fn one_console_serves_three_nodes_through_the_loss_of_one() {
     let mut cluster = Cluster::start(CORELINE, 3);
     let (visitor, id) = (Visitor::of(&cluster.log(0)), cluster.id(2));
-    visitor.change("create-topic", "topic=t&partitions=3").is(200, "No records here");
+    visitor.change("create-topic", "topic=t&partitions=3").is(200, "created");
     (0..3).for_each(|n| drop(visitor.change("produce", &format!("topic=t&partition={n}&value={n}")).is(200, "Sent to")));
     cluster.wait_until_whole();
     visitor.change("drain-node", &format!("node={id}")).is(200, "safe to stop").is(200, &format!("resume-node?node={id}"));
@@ -41,6 +41,12 @@ fn lists_have_what_the_other_nodes_tell_and_name_the_one_that_cannot_be_reached(
     cluster.wait_for("its start", ready);
     let lacks = |said: String, parts: [&str; 2]| if parts.iter().all(|part| said.contains(part)) { Ok(()) } else { Err(said) };
     cluster.wait_for("the page", |_| lacks(visitor.get("/groups").0, ["shop-", &format!("The groups of node {id} are left out")]));
+    cluster.wait_for("the node to lead again", |cluster| {
+        run(cluster, "cluster elect")?;
+        lacks(visitor.get("/records?topic=t").0, ["No record could be read", &format!("The records of node {id} are left out")])
+    });
+    let pages = Vec::from_iter((0..3).map(|partition| visitor.get(&format!("/record?topic=t&partition={partition}&offset=0")).0));
+    lacks(pages.concat(), [&format!("Node {id} does not answer"), "data-refresh=\"5000\" data-failed"]).unwrap();
     for (line, part) in [("group list", "shop-"), ("cluster logdirs", "data-0")] {
         let said = |cluster: &Cluster| run(cluster, &format!("{line} --timeout 2s")).err().unwrap_or_default();
         cluster.wait_for(line, |cluster| lacks(said(cluster), [part, &format!("node {id} is left out")]));

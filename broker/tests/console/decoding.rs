@@ -75,6 +75,13 @@ fn three_formats_are_read_searched_and_written_and_keep_their_bytes() {
     search("q=absent").is(200, NO_MATCH);
     visitor.get("/records/export?topic=t&match=json&q=id%3D500").is(200, &node.run("consume t -n 1 --json", ""));
 
+    for rows in ["", "&list=0.0"] {
+        let csv = |more: &str| visitor.get(&format!("/records/export?topic=t&format=csv{rows}{more}"));
+        csv("").is(200, &format!("\"42\",\"{}\",,decoded,decoded", ORDER_JSON.replace('"', "\"\"")));
+        csv("&values=bytes").is(200, ",,decoded,base64");
+    }
+    visitor.get("/change/produce?topic=t").is(303, "location: /change/produce?topic=t&schema=t-value\r");
+    visitor.get("/change/produce?topic=t&schema=t-value").is(200, "--schema t-value");
     node.run("topic create resent copy written -p 1", "");
     visitor.change("resend", "topic=t&partition=0&offset=0&target=resent").is(200, "Sent to");
     let stored = |topic: &str| node.run(&format!(r"consume {topic} -e -f %v{{hex}}\n"), "");
@@ -91,6 +98,7 @@ fn three_formats_are_read_searched_and_written_and_keep_their_bytes() {
         .fails(1, "line 2 of the input: the value does not fit schema id");
     assert_eq!(stored("written"), values.join("\n") + "\n");
     visitor.change("produce", "topic=written&schema=notes&value=%7B%22n%22:2%7D").is(200, "<td class=\"mono value\">{&quot;n&quot;:2}");
+    visitor.change("produce", "topic=written&schema=notes&key=k&tombstone=on").is(200, "Sent to");
     run(&node, "produce written --schema absent -v 1", "").fails(1, "subject 'absent'");
     node.register("words", SchemaType::Avro, "\"string\"", &[]);
     node.run("produce written --key-schema words -k 12 --tombstone", "");

@@ -54,10 +54,12 @@ fn all_pages_are_downloaded_as_json_or_csv() {
     node.run(r"produce t -f %p\x20%v\n", lines);
     let links = |query: &str| visitor.get(&format!("/records?topic=t{query}")).all("href=\"/records/export", "\"");
     let get = |link: &str| file(visitor.get(&format!("/records/export{link}"))).unwrap();
-    let [listed_csv, all_json, all_csv] = links("").try_into().unwrap();
+    let [all_json, all_csv, listed_csv] = links("").try_into().unwrap();
     assert_eq!(get(&all_json), node.run("consume t -p 0 -e --json", "") + &node.run("consume t -p 1 -e --json", ""));
     assert_eq!([get(&listed_csv), get(&all_csv)].map(|csv| csv.lines().count()), [51, 901]);
-    assert_eq!(get(&links("&match=json&q=n%3E%3D700&partitions=1&cursor=1.440")[1]).lines().count(), 100);
+    assert_eq!(get(&links("&match=json&q=n%3E%3D700&partitions=1&cursor=1.440")[0]).lines().count(), 100);
+    let found = visitor.get("/records?topic=t&q=n").is(200, "50 records on this page").is(200, "More may match");
+    assert!(found.0.find("Download all").unwrap() < found.0.find("Download page").unwrap());
     visitor.get("/records/export?topic=t&match=json&q=n%3D1%2C2").is(400, "not a plain value");
 
     let odd =

@@ -1,5 +1,6 @@
 //! Logins and rights: the console allows a user what the command line allows, for as long as the broker knows that user.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use coreline_testkit::{self as testkit, needs};
@@ -69,6 +70,19 @@ fn every_route_gives_each_user_the_verdict_of_the_command_line() {
         assert_eq!(visitor.get("/topics").is(200, user).0.contains("topic=t"), !node.run_as(user, "topic list").ok().is_empty());
         assert_eq!(visitor.get("/groups").is(200, user).0.contains("group=g"), !node.run_as(user, "group list").ok().is_empty());
         assert_eq!(visitor.get("/").is(200, user).0.contains("is healthy"), node.run_as(user, "cluster health").code == Some(0));
+        let pages = ["/topic/settings?topic=t", "/topic/partitions?topic=t", "/group?group=g", "/access", "/access/acls", "/access/quotas"];
+        let offered = BTreeSet::from_iter(pages.iter().flat_map(|path| visitor.get(path).all("href=\"/change/", "\"")));
+        let offered = Vec::from_iter(offered.iter().filter_map(|link| link.split('?').next()));
+        match user {
+            "admin" => {
+                assert!(["delete-topic", "delete-group", "set-setting", "grant", "set-quota"].iter().all(|one| offered.contains(one)))
+            }
+            _ => assert_eq!(
+                offered.concat(),
+                [("reader", "reset-group"), ("writer", "produce")].iter().find(|one| one.0 == user).map_or("", |one| one.1)
+            ),
+        }
+        assert_eq!(visitor.get("/node/partitions?node=1").is(200, "Size").0.contains("Size</dt><dd><bdi>–"), user != "admin");
         let mut compare = |is_done: bool, page: Page, line: &str| {
             let ran = node.run_as(user, line);
             assert!(ran.code == Some((!is_done).into()), "{user}, {line}: {}\n{:?}", ran.err, page.all("notice bad", "</p>"));
@@ -159,4 +173,5 @@ fn a_new_password_ends_a_session_and_authorization_comes_back_after_a_question()
     bob.get("/topics").is(303, "ended=1");
     assert!(ann.try_change("delete-user", "user=bob&confirm=bob").is_ok());
     assert!(!node.run("acl list", "").contains("bob"));
+    ann.change("set-password", "user=ann&password=new&again=new").is(200, "Your password is changed");
 }

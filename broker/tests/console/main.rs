@@ -15,6 +15,7 @@ mod forms;
 mod groups;
 mod lag;
 mod lists;
+mod liveness;
 mod logins;
 mod previews;
 #[allow(dead_code)]

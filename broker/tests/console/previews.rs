@@ -1,12 +1,10 @@
 //! The console carries out what it has shown. The steps in Chromium are in `clients/browser/previews.js`.
 
-use std::process::Command;
-
+use coreline_testkit::needs;
 use coreline_testkit::toolchain::{Recipe, prepare};
-use coreline_testkit::{PATIENCE, needs, process};
 
 use crate::CORELINE;
-use crate::browser::{CHROMIUM, PLAYWRIGHT, chromium};
+use crate::browser::{CHROMIUM, PLAYWRIGHT, drive_with};
 use crate::visitor::{Node, SECURED};
 
 static PREVIEWS: Recipe = Recipe { run: &["node", "./previews.js"], ..PLAYWRIGHT };
@@ -15,11 +13,7 @@ fn in_browser(case: &str) {
     needs!(CHROMIUM);
     let Some(program) = prepare(&PREVIEWS) else { return };
     let node = Node::start_in(&[("TZ", "EST5")], &["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]);
-    let mut command = Command::new(&program[0]);
-    command.args(&program[1..]).arg(chromium()).arg(format!("http://{}", node.visitor().address));
-    command.args([CORELINE, &node.broker.addr.to_string(), case]).env("XDG_CONFIG_HOME", "/nonexistent").env_remove("CORELINE_PROFILE");
-    let output = process::run(&mut command, PATIENCE).unwrap();
-    assert!(output.status.success(), "{}\n{}", process::tail(&output.stdout), process::tail(&output.stderr));
+    drive_with(&program, &node.visitor(), &[CORELINE, &node.broker.addr.to_string(), case]);
 }
 
 #[test]
@@ -67,4 +61,11 @@ fn a_rule_that_is_added_after_the_preview_is_not_removed_unseen() {
     node.run("acl add bob --deny read --topic b", "");
     visitor.post(path, path, &format!("user=bob&confirm=bob&{previewed}")).is(200, "no longer that of the last preview");
     assert_eq!(node.run("acl list", "").matches("bob").count(), 2);
+
+    node.add_user("bob", "");
+    node.run("acl add bobby --allow read --topic c", "");
+    let own_rules = visitor.get("/access").all("<td class=\"name\"><a href=\"", "\"").pop().unwrap();
+    assert!(!visitor.get(&own_rules).is(200, "name=b&").0.contains("bobby"));
+    let removed = visitor.change("remove-acl", "user=User:bob&permission=deny&operation=read&resource=topic&name=b&host=*");
+    removed.is(200, "Undo</a><div class=\"command\"><code>coreline acl add User:bob --deny read --topic b<");
 }

@@ -56,9 +56,15 @@ fn the_newest_records_are_found_behind_markers_and_aborted_ones() {
     let mut producer = Transactor::start(&sockets, "stuck", true, 600_000).unwrap();
     (0..60).for_each(|_| producer.write("t", 0, "dropped").unwrap());
     visitor.get("/records?topic=t").is(200, "An open transaction holds back");
+    assert!(found(&visitor, "isolation=all&from=oldest")[1].contains(">held back<"));
     visitor.get("/").is(200, "abort-transaction?id=stuck");
     visitor.change("abort-transaction", "id=stuck&confirm=stuck").is(200, "No transaction is open");
     assert_eq!((found(&visitor, ""), found(&visitor, "isolation=all").len()), (vec!["kept".to_owned()], 61));
+    node.run("produce t -v later", "");
+    let are_aborted = Vec::from_iter(found(&visitor, "isolation=all").iter().map(|value| value.contains(">aborted<")));
+    assert_eq!(are_aborted, [&[false][..], &[true; 60], &[false]].concat());
+    assert!(!visitor.get("/record?topic=t&partition=0&offset=30").is(200, "was aborted").0.contains("Resend"));
+    visitor.get("/record?topic=t&partition=0&offset=62").is(200, "Resend");
     visitor.get("/record?topic=t&partition=0&offset=61").is(404, "marker");
 }
 
@@ -115,6 +121,9 @@ fn a_wrong_input_is_explained_and_changes_nothing() {
         ("delete-topic", "topic=--help&confirm=--help", "does not exist"),
         ("trim-topic", "topic=t&offset=end", "to confirm"),
         ("reset-group", "group=ab&position=5", "Move to"),
+        ("reset-group", "group=new&to=end", "name topics with “Only this topic”"),
+        ("create-topic", "topic=t", "; change it with <code>"),
+        ("grant", "user=u", "Only the command in a terminal has <code>--allow</code>"),
         ("create-user", "user=u&password=a&again=b", "differ"),
     ] {
         visitor.change(name, fields).is(400, part);

@@ -101,6 +101,7 @@ async function createAndProduce() {
   await sees('at offset 0');
   await page.locator('.open').press('Enter');
   assert.equal(await page.locator('[data-part=Value]').textContent(), `{\n  "id": 9223372036854775807,\n  "note": "</pre>${MARKUP}"\n}`);
+  assert.match(page.url(), /\/record\?topic=orders&partition=\d&offset=0$/);
   await look('record');
   await press('link', 'Hex');
   await sees('7b 22 69 64');
@@ -125,6 +126,10 @@ async function search() {
   await field('Search for').fill('n=7');
   await follow('button', 'Search');
   assert.deepEqual(await page.locator('.value').allTextContents(), ['{"n":7}']);
+  const list = page.url();
+  await page.locator('.open').click();
+  await page.locator('.open').click();
+  await page.waitForURL(list);
 }
 
 async function searchOnAndStop() {
@@ -211,6 +216,14 @@ async function resetAndDelete() {
 }
 
 async function undelete() {
+  await page.goto('/change/delete-topic?topic=sales');
+  await field('Type sales to confirm').fill('sales');
+  await follow('button', 'Delete topic');
+  assert.match(await page.locator('.command code').innerText(), /^coreline topic undelete sales --id[ =]\S+$/);
+  await look('undo');
+  await follow('link', 'Undo');
+  await follow('button', 'Undelete topic');
+  await sees('sales: undeleted');
   await page.goto('/change/delete-topic?topic=sales');
   await field('Type sales to confirm').fill('sales');
   await follow('button', 'Delete topic');
