@@ -10,28 +10,28 @@ use crate::result::Loss;
 /// The state for the only producer and the only set of readers of a load.
 #[derive(Debug, Default)]
 pub(super) struct Audit {
-    /// By stream. All records below the first number had their answers before the one with the second was sent. So a reader that has
+    /// By strand. All records below the first number had their answers before the one with the second was sent. So a reader that has
     /// got that one has passed all of them, in whichever order they were stored.
     marks: Vec<(u64, u64)>,
 }
 
 impl Audit {
     pub(super) fn look(&mut self, producer: &mut Producer, readers: &mut ReaderSet, c: &mut Context<'_>) {
-        let streams = c.topology.partitions_of(0) as usize;
-        self.marks.resize(streams.max(self.marks.len()), (0, 0));
-        let mut answered: Vec<u64> = producer.streams.all.iter().take(streams).map(|stream| stream.sent.assigned).collect();
-        let building = producer.streams.all.iter().take(streams).filter_map(|stream| stream.building.as_ref());
+        let strands = c.topology.partitions_of(0) as usize;
+        self.marks.resize(strands.max(self.marks.len()), (0, 0));
+        let mut answered: Vec<u64> = producer.strands.all.iter().take(strands).map(|strand| strand.sent.assigned).collect();
+        let building = producer.strands.all.iter().take(strands).filter_map(|strand| strand.building.as_ref());
         let lanes = producer.lanes.iter();
         let waiting = lanes.flat_map(|lane| lane.ready.iter().chain(&lane.retry).chain(lane.in_flight.iter().flat_map(|one| &one.batches)));
         for batch in waiting.chain(building) {
             answered.get_mut(batch.partition as usize).into_iter().for_each(|below| *below = batch.first.min(*below));
         }
-        for (stream, (mark, answered)) in self.marks.iter_mut().zip(answered).enumerate() {
-            if readers.checker.has_passed(stream, mark.1) {
-                let sent = &mut producer.streams.all[stream].sent;
+        for (strand, (mark, answered)) in self.marks.iter_mut().zip(answered).enumerate() {
+            if readers.checker.has_passed(strand, mark.1) {
+                let sent = &mut producer.strands.all[strand].sent;
                 sent.settle();
-                let lost = readers.checker.take_lost(stream, sent, mark.0);
-                c.cells.trouble.losses.extend(lost.into_iter().map(|range| loss(c.plan, stream, range)));
+                let lost = readers.checker.take_lost(strand, sent, mark.0);
+                c.cells.trouble.losses.extend(lost.into_iter().map(|range| loss(c.plan, strand, range)));
                 sent.not_acked.retain(|range| range.1 > mark.0);
                 *mark = (answered, sent.assigned);
             }
@@ -52,14 +52,14 @@ impl ReaderSet {
         let Some((first, others)) = parts.split_first() else { return Vec::new() };
         let mut checker = first.checker.clone();
         others.iter().for_each(|part| checker.join(&part.checker));
-        let streams = sent.iter().enumerate().take(if first.config.from_start { usize::MAX } else { plan.streams() });
+        let strands = sent.iter().enumerate().take(if first.config.from_start { usize::MAX } else { plan.strands() });
         let lost =
-            streams.flat_map(|(stream, sent)| checker.take_lost(stream, sent, sent.assigned).into_iter().map(move |one| (stream, one)));
-        lost.take(LOSSES_MAX).map(|(stream, range)| loss(plan, stream % plan.streams(), range)).collect()
+            strands.flat_map(|(strand, sent)| checker.take_lost(strand, sent, sent.assigned).into_iter().map(move |one| (strand, one)));
+        lost.take(LOSSES_MAX).map(|(strand, range)| loss(plan, strand % plan.strands(), range)).collect()
     }
 }
 
-fn loss(plan: &Plan, stream: usize, (first, end): Range) -> Loss {
-    let producer = stream as u32 / plan.scenario.partitions_per_producer();
-    Loss { partition: plan.partition_of(stream as u32), producer: Some(producer), first, records: end - first }
+fn loss(plan: &Plan, strand: usize, (first, end): Range) -> Loss {
+    let producer = strand as u32 / plan.scenario.partitions_per_producer();
+    Loss { partition: plan.partition_of(strand as u32), producer: Some(producer), first, records: end - first }
 }

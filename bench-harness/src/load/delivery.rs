@@ -1,16 +1,16 @@
-//! The delivery check: finds lost, duplicate and reordered records by the sequence numbers of each stream. Its memory depends on the number
-//! of streams.
+//! The delivery check: finds lost, duplicate and reordered records by the sequence numbers of each strand. Its memory depends on the number
+//! of strands.
 //!
-//! A record in order costs one comparison and one addition. Skipped numbers are stored as gaps, [`GAPS_MAX`] per stream. A later record in
+//! A record in order costs one comparison and one addition. Skipped numbers are stored as gaps, [`GAPS_MAX`] per strand. A later record in
 //! a gap was reordered, any other earlier number is a duplicate. Only acknowledged records can be lost.
 
 use crate::result::ConsumerDelivery;
 
-/// Gaps remembered per stream.
+/// Gaps remembered per strand.
 pub(crate) const GAPS_MAX: usize = 64;
 const UNORDERED_GAPS_MAX: usize = 10_000;
 
-/// Ranges of records without acknowledgement remembered per stream.
+/// Ranges of records without acknowledgement remembered per strand.
 pub(crate) const NOT_ACKED_MAX: usize = 4096;
 
 /// Most losses that a result lists for a set of consumers.
@@ -19,7 +19,7 @@ pub const LOSSES_MAX: usize = 1_000;
 /// Sequence numbers from the first up to, not including, the second.
 pub type Range = (u64, u64);
 
-/// The records of a producer in one stream.
+/// The records of a producer in one strand.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     /// Number of records: their sequence numbers are below this.
@@ -53,10 +53,10 @@ impl Sent {
     }
 }
 
-/// The streams as one set of consumers received them.
+/// The strands as one set of consumers received them.
 #[derive(Clone, Debug, Default)]
 pub struct Checker {
-    streams: Vec<Stream>,
+    strands: Vec<Strand>,
     /// Records seen, repeats included.
     pub received: u64,
     /// Seen more than once.
@@ -77,15 +77,15 @@ pub struct Checker {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Stream {
+struct Strand {
     next: u64,
     gaps: Vec<Range>,
 }
 
 impl Checker {
-    /// A checker of so many streams.
-    pub fn new(streams: usize) -> Checker {
-        Checker { streams: vec![Stream::default(); streams], is_ordered: true, ..Checker::default() }
+    /// A checker of so many strands.
+    pub fn new(strands: usize) -> Checker {
+        Checker { strands: vec![Strand::default(); strands], is_ordered: true, ..Checker::default() }
     }
 
     /// Allows any order, with a gap for each record that a share group can have in flight.
@@ -93,10 +93,10 @@ impl Checker {
         self.is_ordered = false;
     }
 
-    /// Adds a record. An unknown stream counts as damage.
+    /// Adds a record. An unknown strand counts as damage.
     #[inline]
-    pub fn see(&mut self, stream: usize, sequence: u64) {
-        let Some(s) = self.streams.get_mut(stream) else {
+    pub fn see(&mut self, strand: usize, sequence: u64) {
+        let Some(s) = self.strands.get_mut(strand) else {
             self.corrupt += 1;
             return;
         };
@@ -105,12 +105,12 @@ impl Checker {
             s.next += 1;
             return;
         }
-        self.out_of_line(stream, sequence);
+        self.out_of_line(strand, sequence);
     }
 
     #[cold]
-    fn out_of_line(&mut self, stream: usize, sequence: u64) {
-        let s = &mut self.streams[stream];
+    fn out_of_line(&mut self, strand: usize, sequence: u64) {
+        let s = &mut self.strands[strand];
         let gaps_max = if self.is_ordered { GAPS_MAX } else { UNORDERED_GAPS_MAX };
         if sequence > s.next {
             if s.gaps.len() < gaps_max {
@@ -147,10 +147,10 @@ impl Checker {
         }
     }
 
-    /// Adds another part of the same set. Each stream is read by one part, because a partition has one reader.
+    /// Adds another part of the same set. Each strand is read by one part, because a partition has one reader.
     pub fn join(&mut self, other: &Checker) {
-        for (mine, theirs) in self.streams.iter_mut().zip(&other.streams) {
-            // If two parts read the same stream, each has gaps that the other fills; the counts are then lower bounds.
+        for (mine, theirs) in self.strands.iter_mut().zip(&other.strands) {
+            // If two parts read the same strand, each has gaps that the other fills; the counts are then lower bounds.
             self.overflowed |= mine.next > 0 && theirs.next > 0;
             if theirs.next > mine.next {
                 mine.clone_from(theirs);
@@ -166,14 +166,14 @@ impl Checker {
         self.overflowed |= other.overflowed;
     }
 
-    /// Whether a stream's record with this number has come, or a later one.
-    pub(crate) fn has_passed(&self, stream: usize, sequence: u64) -> bool {
-        self.streams.get(stream).is_some_and(|s| s.next > sequence)
+    /// Whether a strand's record with this number has come, or a later one.
+    pub(crate) fn has_passed(&self, strand: usize, sequence: u64) -> bool {
+        self.strands.get(strand).is_some_and(|s| s.next > sequence)
     }
 
-    /// The acknowledged records of a stream below `end` that have not come. It forgets those that were skipped.
-    pub(crate) fn take_lost(&mut self, stream: usize, sent: &Sent, end: u64) -> Vec<Range> {
-        let Some(s) = self.streams.get_mut(stream) else { return Vec::new() };
+    /// The acknowledged records of a strand below `end` that have not come. It forgets those that were skipped.
+    pub(crate) fn take_lost(&mut self, strand: usize, sent: &Sent, end: u64) -> Vec<Range> {
+        let Some(s) = self.strands.get_mut(strand) else { return Vec::new() };
         let mut lost = Vec::new();
         for (mut from, to) in s.gaps.iter().copied().chain([(s.next, end)]).map(|gap| (gap.0, gap.1.min(end))) {
             for excused in &sent.not_acked {
@@ -188,10 +188,10 @@ impl Checker {
         lost
     }
 
-    /// The result after the set has read to the end. `sent` is by stream.
+    /// The result after the set has read to the end. `sent` is by strand.
     pub fn finish(&self, name: &str, sent: &[Sent], caught_up: bool, duplicates_expected: bool) -> ConsumerDelivery {
         let (mut lost, mut expected) = (self.forgotten, 0);
-        for (s, sent) in self.streams.iter().zip(sent) {
+        for (s, sent) in self.strands.iter().zip(sent) {
             expected += sent.assigned - sent.not_acked.iter().map(|r| r.1 - r.0).sum::<u64>();
             if !caught_up {
                 continue;
@@ -277,9 +277,9 @@ mod tests {
         let seen: &[(usize, u64)] = &[(0, 0), (1, 0), (2, 1), (0, 1), (1, 2), (1, 1), (0, 1), (3, 0), (0, 3), (2, 2), (9, 0)];
         let sent: Vec<Sent> = (0..4).map(|_| Sent { assigned: 4, not_acked: Vec::new() }).collect();
         let mut whole = Checker::new(4);
-        seen.iter().for_each(|(stream, sequence)| whole.see(*stream, *sequence));
+        seen.iter().for_each(|(strand, sequence)| whole.see(*strand, *sequence));
         let mut parts = [Checker::new(4), Checker::new(4)];
-        seen.iter().for_each(|(stream, sequence)| parts[stream % 2].see(*stream, *sequence));
+        seen.iter().for_each(|(strand, sequence)| parts[strand % 2].see(*strand, *sequence));
         let [mut joined, other] = parts;
         joined.join(&other);
         let verdict = |checker: &Checker| checker.finish("t", &sent, true, false);
@@ -287,7 +287,7 @@ mod tests {
         assert!(verdict(&whole).lost > 0 && whole.duplicates > 0 && whole.reordered > 0 && whole.corrupt > 0 && !joined.overflowed);
         let mut again = joined.clone();
         again.join(&whole);
-        assert!(again.overflowed, "a stream that two have read");
+        assert!(again.overflowed, "a strand that two have read");
     }
 
     #[test]
@@ -296,8 +296,8 @@ mod tests {
         (0..10_000).filter(|s| s % 2 == 1).for_each(|s| checker.see(0, s));
         let d = checker.finish("t", &[Sent { assigned: 10_000, not_acked: Vec::new() }], true, false);
         assert_eq!((d.lost, d.overflowed), (5_000, true));
-        assert!(checker.streams[0].gaps.len() <= GAPS_MAX);
+        assert!(checker.strands[0].gaps.len() <= GAPS_MAX);
         checker.see(7, 0);
-        assert_eq!(checker.corrupt, 1, "no such stream");
+        assert_eq!(checker.corrupt, 1, "no such strand");
     }
 }

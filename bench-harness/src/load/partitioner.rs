@@ -2,42 +2,42 @@
 
 use std::ops::{Index, IndexMut, Range};
 
-use super::producer::{Producer, Stream};
+use super::producer::{Producer, Strand};
 use super::shared::Context;
 use crate::client::topology::PartitionNumber;
 use crate::scenario::{Partitioner, Producers};
 
-/// The streams of a producer by partition: of all topics, or of its own.
+/// The strands of a producer by partition: of all topics, or of its own.
 #[derive(Debug, Default)]
-pub(super) struct Streams {
+pub(super) struct Strands {
     /// The partition of the first.
     pub(super) first: PartitionNumber,
-    /// The number of the first among the streams of the run.
+    /// The number of the first among the strands of the run.
     pub(super) first_number: u32,
-    pub(super) all: Vec<Stream>,
+    pub(super) all: Vec<Strand>,
 }
 
-impl Streams {
+impl Strands {
     pub(super) fn partitions(&self) -> Range<PartitionNumber> {
         self.first..self.first + self.all.len() as u32
     }
 
-    /// The number of a partition's stream, as the delivery header has it.
+    /// The number of a partition's strand, as the delivery header has it.
     pub(super) fn number(&self, partition: PartitionNumber) -> u32 {
         self.first_number + (partition - self.first)
     }
 }
 
-impl Index<PartitionNumber> for Streams {
-    type Output = Stream;
+impl Index<PartitionNumber> for Strands {
+    type Output = Strand;
 
-    fn index(&self, partition: PartitionNumber) -> &Stream {
+    fn index(&self, partition: PartitionNumber) -> &Strand {
         &self.all[(partition - self.first) as usize]
     }
 }
 
-impl IndexMut<PartitionNumber> for Streams {
-    fn index_mut(&mut self, partition: PartitionNumber) -> &mut Stream {
+impl IndexMut<PartitionNumber> for Strands {
+    fn index_mut(&mut self, partition: PartitionNumber) -> &mut Strand {
         &mut self.all[(partition - self.first) as usize]
     }
 }
@@ -73,7 +73,7 @@ pub(super) struct Destination {
 impl Producer {
     /// Makes the next partition the present one.
     pub(super) fn next_turn(&mut self, c: &Context<'_>) {
-        let partitions = self.streams.partitions();
+        let partitions = self.strands.partitions();
         loop {
             self.turn = if self.turn + 1 < partitions.end { self.turn + 1 } else { partitions.start };
             // It ends, because every topic has a partition 0.
@@ -113,7 +113,7 @@ impl Producer {
                 let key = c.plan.keys.draw(p.key_distribution, self.keys_drawn, self.random);
                 let each = c.topology.partitions;
                 // The highest bits choose a skewed key, and the lowest a uniform one.
-                let topic = if p.per_topic { self.streams.first / each } else { (self.random >> 16) as u32 % c.plan.scenario.topic.count };
+                let topic = if p.per_topic { self.strands.first / each } else { (self.random >> 16) as u32 % c.plan.scenario.topic.count };
                 let partition = topic * each + c.plan.keys.partition(key, c.topology.partitions_of(topic as usize));
                 Destination { partition, key: Some(key) }
             }
@@ -122,6 +122,6 @@ impl Producer {
 
     /// Whether the node of a lane leads one of its partitions.
     pub(super) fn writes_through(&self, lane: usize, c: &Context<'_>) -> bool {
-        self.streams.partitions().any(|partition| c.topology.leader(partition).map(usize::from) == Some(lane))
+        self.strands.partitions().any(|partition| c.topology.leader(partition).map(usize::from) == Some(lane))
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use coreline_wire::ErrorCode;
 
 use super::link::Link;
-use super::partitioner::{Streams, Stuck};
+use super::partitioner::{Strands, Stuck};
 use super::producer_answer;
 use super::shared::Context;
 use super::template::{Extent, Intended};
@@ -38,7 +38,7 @@ pub struct Producer {
     noticed: Option<Pacer>,
     pub(super) taken: Option<Pacer>,
     pub(super) records_left: u64,
-    pub(super) streams: Streams,
+    pub(super) strands: Strands,
     pub(super) lanes: Vec<Lane>,
     /// Pending records: in batches being built, ready, in flight or waiting for a retry.
     pub(super) buffered: u64,
@@ -59,7 +59,7 @@ pub struct Producer {
 
 /// One partition of a producer.
 #[derive(Debug, Default)]
-pub(super) struct Stream {
+pub(super) struct Strand {
     pub(super) sent: Sent,
     pub(super) building: Option<Batch>,
     pub(super) share: Share,
@@ -115,7 +115,7 @@ impl Producer {
             noticed: Pacer::new(load, index, p.count),
             taken: Pacer::new(load, index, p.count),
             records_left: records_max,
-            streams: Streams { first: 0, first_number: index * partitions, all: (0..partitions).map(|_| Stream::default()).collect() },
+            strands: Strands { first: 0, first_number: index * partitions, all: (0..partitions).map(|_| Strand::default()).collect() },
             // Producers begin on different partitions, spread over all of them; otherwise they would all use the same one at a time.
             turn: (u64::from(index) * u64::from(partitions.max(1)) / u64::from(p.count.max(1))) as u32,
             random: 0x2545_f491_4f6c_dd1d ^ (u64::from(index) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
@@ -127,7 +127,7 @@ impl Producer {
 
     /// Lets its partitions begin at this one.
     pub(super) fn begin_at(&mut self, first: PartitionNumber) {
-        self.streams.first = first;
+        self.strands.first = first;
         self.turn += first;
     }
 
@@ -201,21 +201,21 @@ impl Producer {
         self.buffered += 1;
         let Some(lane) = c.topology.leader(partition).map(usize::from) else { return };
         self.enlist(partition, 1, c.now);
-        let number = self.streams.number(partition);
-        let stream = &mut self.streams[partition];
-        let batch = stream.building.get_or_insert_with(|| {
+        let number = self.strands.number(partition);
+        let strand = &mut self.strands[partition];
+        let batch = strand.building.get_or_insert_with(|| {
             let linger = if self.taken.is_some() { (p.linger_ms * 1e6) as u64 } else { 0 };
-            self.lanes[lane].order.push_back((partition, stream.sent.assigned, intended_ns + linger));
-            new_batch(&mut self.pool, partition, stream.sent.assigned, intended_ns)
+            self.lanes[lane].order.push_back((partition, strand.sent.assigned, intended_ns + linger));
+            new_batch(&mut self.pool, partition, strand.sent.assigned, intended_ns)
         });
-        stream.sent.assigned += 1;
+        strand.sent.assigned += 1;
         batch.intended.each.push(intended_ns);
         batch.keys.extend(place.key);
         let before = batch.extent.payload_bytes;
         c.template.grow(&mut batch.extent, number, batch.first, 1);
         let Extent { payload_bytes, is_full, .. } = batch.extent;
         if is_full {
-            self.lanes[lane].ready.extend(stream.building.take());
+            self.lanes[lane].ready.extend(strand.building.take());
         }
         self.stick(intended_ns, payload_bytes - before, is_full, c);
     }
@@ -265,7 +265,7 @@ impl Producer {
     pub(super) fn seal_expired(&mut self, lane: usize, c: &mut Context<'_>) {
         let is_flushing = self.closing || self.transaction.as_ref().is_some_and(Transaction::is_closed);
         while let Some((partition, first, deadline)) = self.lanes[lane].order.front().copied() {
-            let building = &mut self.streams[partition].building;
+            let building = &mut self.strands[partition].building;
             if building.as_ref().is_some_and(|b| b.first == first) {
                 if deadline > c.now && !is_flushing {
                     return;
@@ -293,7 +293,7 @@ impl Producer {
             return;
         }
         let mut bytes = 0;
-        for _ in self.streams.partitions() {
+        for _ in self.strands.partitions() {
             if self.room() == 0 {
                 return;
             }
@@ -303,9 +303,9 @@ impl Producer {
             if c.topology.leader(partition).map(usize::from) != Some(lane) {
                 continue;
             }
-            let first = self.streams[partition].sent.assigned;
+            let first = self.strands[partition].sent.assigned;
             let mut extent = Extent::default();
-            c.template.grow(&mut extent, self.streams.number(partition), first, self.room());
+            c.template.grow(&mut extent, self.strands.number(partition), first, self.room());
             bytes += extent.bytes;
             if bytes > extent.bytes && bytes > REQUEST_BYTES_GOOD {
                 // It is first next time.
@@ -313,7 +313,7 @@ impl Producer {
                 return;
             }
             self.enlist(partition, extent.records, c.now);
-            self.streams[partition].sent.assigned += extent.records;
+            self.strands[partition].sent.assigned += extent.records;
             self.records_left -= extent.records;
             self.buffered += extent.records;
             c.cells.counts.scheduled += extent.records;
@@ -328,12 +328,12 @@ impl Producer {
         let mut bytes = 0;
         while let Some(next) = ready.front() {
             let size = next.extent.bytes;
-            let stream = &mut self.streams[next.partition];
+            let strand = &mut self.strands[next.partition];
             let bound = if next.extent.is_full { REQUEST_BYTES_GOOD } else { REQUEST_BYTES_MAX };
-            if stream.gathered == self.round || stream.share == Share::Wanted || (bytes > 0 && bytes + size > bound) {
+            if strand.gathered == self.round || strand.share == Share::Wanted || (bytes > 0 && bytes + size > bound) {
                 return;
             }
-            stream.gathered = self.round;
+            strand.gathered = self.round;
             bytes += size;
             batches.extend(ready.pop_front());
         }
@@ -399,7 +399,7 @@ impl Producer {
             debug_assert!(self.needs_id, "the whole transaction is given up and counted");
             return;
         }
-        self.streams[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
+        self.strands[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
         c.cells.counts.failed += batch.extent.records;
         if let Some(leader) = c.topology.leader(batch.partition) {
             *c.cells.trouble.failed.entry(c.topology.nodes[usize::from(leader)].id).or_default() += batch.extent.records;
@@ -502,7 +502,7 @@ impl Producer {
                 let p = &c.plan.scenario.producers;
                 // Any record may bring a new partition into a transaction, or close it.
                 let linger = if self.transaction.is_some() { 0 } else { (p.linger_ms * 1e6) as u64 };
-                let building = self.streams[self.turn].building.as_ref().filter(|_| p.partitioner == Partitioner::Sticky);
+                let building = self.strands[self.turn].building.as_ref().filter(|_| p.partitioner == Partitioner::Sticky);
                 let missing = c.template.records_until_full(&building.map(|batch| batch.extent).unwrap_or_default()).saturating_sub(1);
                 let full = taken.eta(missing);
                 let next = taken.peek().saturating_add(linger).min(full).saturating_add(c.shared.start_ns());
@@ -513,17 +513,17 @@ impl Producer {
         links.min(deadline).min(next)
     }
 
-    /// The records of all streams at the end, and the number of records without a response, which count as not acknowledged.
+    /// The records of all strands at the end, and the number of records without a response, which count as not acknowledged.
     pub fn finish(mut self) -> (u32, Vec<Sent>, u64) {
         let unanswered = if self.transaction.is_some() { self.give_transaction_up() } else { self.buffered };
         let lanes = std::mem::take(&mut self.lanes);
         let open =
             lanes.into_iter().flat_map(|l| l.ready.into_iter().chain(l.retry).chain(l.in_flight.into_iter().flat_map(|r| r.batches)));
-        let building: Vec<Batch> = self.streams.all.iter_mut().filter_map(|s| s.building.take()).collect();
+        let building: Vec<Batch> = self.strands.all.iter_mut().filter_map(|s| s.building.take()).collect();
         for batch in open.chain(building) {
-            self.streams[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
+            self.strands[batch.partition].sent.not_acked((batch.first, batch.first + batch.extent.records));
         }
-        let mut sent: Vec<Sent> = self.streams.all.into_iter().map(|s| s.sent).collect();
+        let mut sent: Vec<Sent> = self.strands.all.into_iter().map(|s| s.sent).collect();
         sent.iter_mut().for_each(Sent::settle);
         (self.index, sent, unanswered)
     }

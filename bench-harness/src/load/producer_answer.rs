@@ -48,7 +48,7 @@ pub(super) fn read(producer: &mut Producer, lane: usize, c: &mut Context<'_>) ->
             c.answers.clear();
             let answers = &mut *c.answers;
             let topology = c.topology;
-            let hint = topology.split(producer.streams.first).0;
+            let hint = topology.split(producer.strands.first).0;
             let throttle_ms = produce::read(body, version, |a| {
                 if a.error != 0 {
                     note_refusal(&a, c.shared);

@@ -33,15 +33,15 @@ impl Producer {
             produce::topic(request, version, &c.topology.topics[topic], c.topology.id(topic), run.len());
             for batch in run {
                 let index = c.topology.split(batch.partition).1;
-                let stream = &mut self.streams[batch.partition];
-                if stream.sequence_base.1 != self.id_generation {
-                    stream.sequence_base = (batch.first, self.id_generation);
+                let strand = &mut self.strands[batch.partition];
+                if strand.sequence_base.1 != self.id_generation {
+                    strand.sequence_base = (batch.first, self.id_generation);
                 }
-                let sequence = (batch.first.wrapping_sub(stream.sequence_base.0) & 0x7fff_ffff) as i32;
+                let sequence = (batch.first.wrapping_sub(strand.sequence_base.0) & 0x7fff_ffff) as i32;
                 c.template.fill(&Fill {
                     records: batch.extent.records as usize,
                     run: run_id,
-                    stream: self.streams.number(batch.partition),
+                    strand: self.strands.number(batch.partition),
                     first_sequence: batch.first,
                     intended: &batch.intended,
                     sent_ns: c.now,

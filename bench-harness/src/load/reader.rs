@@ -131,13 +131,13 @@ impl FetchLane {
 
 impl ReaderSet {
     /// Part `part` of copy `copy` of `config`'s consumers, reading from `positions`; `backlog_end` is where the log ended before the load.
-    pub fn new(config: &Consumers, copy: u32, part: u32, streams: usize, positions: Vec<i64>, backlog_end: Vec<i64>) -> ReaderSet {
+    pub fn new(config: &Consumers, copy: u32, part: u32, strands: usize, positions: Vec<i64>, backlog_end: Vec<i64>) -> ReaderSet {
         ReaderSet {
             name: if config.copies == 1 { config.name.clone() } else { format!("{}-{copy}", config.name) },
             part,
             wake_ns: 0,
             config: config.clone(),
-            checker: Checker::new(streams),
+            checker: Checker::new(strands),
             isolation: Isolation::default(),
             has_gone_back: false,
             positions,
@@ -551,13 +551,13 @@ impl ReaderSet {
         }
     }
 
-    /// The delivery check of a set from all of its parts; `sent` has the streams of the run, then those of the preload.
-    pub fn finish(parts: &[&ReaderSet], sent: &[Sent], streams_of_run: usize, ends: Option<&[i64]>, idempotent: bool) -> ConsumerDelivery {
+    /// The delivery check of a set from all of its parts; `sent` has the strands of the run, then those of the preload.
+    pub fn finish(parts: &[&ReaderSet], sent: &[Sent], strands_of_run: usize, ends: Option<&[i64]>, idempotent: bool) -> ConsumerDelivery {
         let Some((first, others)) = parts.split_first() else { return ConsumerDelivery::default() };
         let ordered = first.config.from_start || first.config.start_at_s == 0;
         let caught_up = ordered && ends.is_some_and(|ends| parts.iter().all(|part| part.has_reached(ends)));
         // Readers that began at the end do not read earlier records.
-        let sent = if first.config.from_start { sent } else { &sent[..streams_of_run.min(sent.len())] };
+        let sent = if first.config.from_start { sent } else { &sent[..strands_of_run.min(sent.len())] };
         let reads_again = first.share.is_some() || first.has_gone_back && first.config.assignment == Assignment::Group;
         let mut checker = first.checker.clone();
         others.iter().for_each(|part| checker.join(&part.checker));

@@ -83,9 +83,9 @@ impl Taker<'_, '_> {
     fn records(&mut self, partition: PartitionNumber, position: i64, header: &BatchHeader, payload: &[u8]) -> bool {
         let Ok(records) = Records::new(payload, header.record_count) else { return false };
         let plan = self.c.plan;
-        let streams = plan.streams();
+        let strands = plan.strands();
         let producers = &plan.scenario.producers;
-        // A batch has one producer, so its stream is checked once.
+        // A batch has one producer, so its strand is checked once.
         let mut checked = None;
         let mut same = Same::default();
         for record in records {
@@ -102,7 +102,7 @@ impl Taker<'_, '_> {
             let base = if stamp.run == plan.run_id {
                 0
             } else if Some(stamp.run) == plan.preload_id {
-                streams
+                strands
             } else if stamp.run == plan.aborted_id() {
                 self.checker.aborted += u64::from(self.isolation.is_some());
                 continue;
@@ -110,18 +110,18 @@ impl Taker<'_, '_> {
                 self.checker.foreign += 1;
                 continue;
             };
-            let stream = stamp.stream as usize;
-            let is_in_place = checked == Some(stream) || stream < streams && plan.partition_of(stamp.stream) == partition;
-            if !is_in_place || value.len() != producers.value_len(stamp.stream, stamp.sequence) {
+            let strand = stamp.strand as usize;
+            let is_in_place = checked == Some(strand) || strand < strands && plan.partition_of(stamp.strand) == partition;
+            if !is_in_place || value.len() != producers.value_len(stamp.strand, stamp.sequence) {
                 self.checker.corrupt += 1;
                 continue;
             }
-            checked = Some(stream);
+            checked = Some(strand);
             let bytes = value.len() + record.key.map_or(0, <[u8]>::len);
             self.c.cells.counts.received += 1;
             self.c.cells.counts.received_bytes += bytes as u64;
             if self.check_order {
-                self.checker.see(base + stream, stamp.sequence);
+                self.checker.see(base + strand, stamp.sequence);
             } else {
                 self.checker.received += 1;
             }

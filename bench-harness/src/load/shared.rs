@@ -172,8 +172,8 @@ impl Plan {
         self.is_endless || self.scenario.restart.is_some_and(|restart| restart.node.is_some())
     }
 
-    /// Streams of a run: producers times the partitions of each.
-    pub fn streams(&self) -> usize {
+    /// Strands of a run: producers times the partitions of each.
+    pub fn strands(&self) -> usize {
         // A backlog is written by one producer if the scenario has none.
         self.scenario.producers.count.max(self.preload_id.is_some().into()) as usize * self.scenario.partitions_per_producer() as usize
     }
@@ -184,10 +184,10 @@ impl Plan {
         if self.scenario.producers.per_topic { producer % topic.count * topic.partitions } else { 0 }
     }
 
-    /// The partition of a stream.
-    pub(crate) fn partition_of(&self, stream: u32) -> PartitionNumber {
+    /// The partition of a strand.
+    pub(crate) fn partition_of(&self, strand: u32) -> PartitionNumber {
         let each = self.scenario.partitions_per_producer();
-        self.first_partition(stream / each) + stream % each
+        self.first_partition(strand / each) + strand % each
     }
 
     /// The run id in the records of transactions that are aborted on purpose.

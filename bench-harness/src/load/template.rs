@@ -37,8 +37,8 @@ pub struct Fill<'a> {
     /// Run id.
     pub run: u32,
     /// Producer and partition.
-    pub stream: u32,
-    /// Number of the first record in its stream.
+    pub strand: u32,
+    /// Number of the first record in its strand.
     pub first_sequence: u64,
     /// When they were due.
     pub intended: &'a Intended,
@@ -70,7 +70,7 @@ impl Fill<'_> {
     fn stamp(&self, record: usize) -> Stamp {
         Stamp {
             run: self.run,
-            stream: self.stream,
+            strand: self.strand,
             sequence: self.first_sequence + record as u64,
             intended_ns: self.intended.each.get(record).copied().unwrap_or(self.intended.same),
             sent_ns: self.sent_ns,
@@ -155,9 +155,9 @@ impl Template {
         self.ends[records - 1] as usize
     }
 
-    /// Adds up to `most` records to a batch of `stream` that is not full and begins with the sequence number `first`.
+    /// Adds up to `most` records to a batch of `strand` that is not full and begins with the sequence number `first`.
     #[inline]
-    pub(super) fn grow(&self, extent: &mut Extent, stream: u32, first: u64, most: u64) {
+    pub(super) fn grow(&self, extent: &mut Extent, strand: u32, first: u64, most: u64) {
         let Some(pool) = &self.pool else {
             let records = extent.records.saturating_add(most).min(self.records_max() as u64);
             *extent = Extent {
@@ -168,12 +168,12 @@ impl Template {
             };
             return;
         };
-        let mut value = pool.len_of(stream, first + extent.records);
+        let mut value = pool.len_of(strand, first + extent.records);
         for _ in 0..most {
             extent.bytes = extent.bytes.max(HEADER_BYTES) + record_bytes(extent.records as i32, self.key_bytes, value);
             extent.payload_bytes += (self.key_bytes + value) as u64;
             extent.records += 1;
-            value = pool.len_of(stream, first + extent.records);
+            value = pool.len_of(strand, first + extent.records);
             extent.is_full = extent.bytes + record_bytes(extent.records as i32, self.key_bytes, value) > self.batch_bytes_max;
             if extent.is_full {
                 return;
@@ -307,7 +307,7 @@ fn write_from_pool(buf: &mut Vec<u8>, pool: &ValuePool, key_bytes: usize, f: &Fi
     buf.truncate(HEAD_ROOM + HEADER_BYTES);
     for i in 0..f.records {
         let stamp = f.stamp(i);
-        let value = pool.value(stamp.stream, stamp.sequence);
+        let value = pool.value(stamp.strand, stamp.sequence);
         let key_at = put_front(buf, i as i32, key_bytes, value.len());
         let key = f.key(i, key_bytes);
         buf[key_at..][..key.len()].copy_from_slice(key);
@@ -351,7 +351,7 @@ mod tests {
                 let f = Fill {
                     records: n,
                     run: 7,
-                    stream: 9,
+                    strand: 9,
                     first_sequence: 100,
                     intended: &intended,
                     sent_ns: 55,
@@ -380,7 +380,7 @@ mod tests {
                     assert_eq!(record.key, Some(&[((100 + i) % 3) as u8; 16][..]));
                     let value = record.value.expect("a value");
                     assert_eq!(value.len(), 100);
-                    let stamp = Stamp { run: 7, stream: 9, sequence: 100 + i as u64, intended_ns: 1000 + i as u64, sent_ns: 55 };
+                    let stamp = Stamp { run: 7, strand: 9, sequence: 100 + i as u64, intended_ns: 1000 + i as u64, sent_ns: 55 };
                     assert_eq!(Stamp::read(value), Some(stamp));
                 }
             }
@@ -401,7 +401,7 @@ mod tests {
             t.fill(&Fill {
                 records,
                 run: 7,
-                stream: 9,
+                strand: 9,
                 first_sequence: first,
                 intended: &Intended::default(),
                 sent_ns: 0,

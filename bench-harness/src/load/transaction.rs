@@ -198,10 +198,10 @@ impl Producer {
     /// Notes records for the open transaction, before they get their sequence numbers.
     pub(super) fn enlist(&mut self, partition: PartitionNumber, records: u64, now: u64) {
         let Some(transaction) = &mut self.transaction else { return };
-        let stream = &mut self.streams[partition];
-        if stream.share == Share::Nothing {
-            stream.share = Share::Wanted;
-            transaction.parts.push(Part { partition, first: stream.sent.assigned });
+        let strand = &mut self.strands[partition];
+        if strand.share == Share::Nothing {
+            strand.share = Share::Wanted;
+            transaction.parts.push(Part { partition, first: strand.sent.assigned });
         }
         if transaction.is_empty() {
             transaction.deadline_ns = now + u64::from(transaction.config.longest_ms) * 1_000_000;
@@ -297,7 +297,7 @@ impl Producer {
             self.needs_id = false;
         } else if answer.asked.api == ApiKey::AddPartitionsToTxn {
             for part in &transaction.parts[transaction.added..answer.asked.parts] {
-                self.streams[part.partition].share = Share::Added;
+                self.strands[part.partition].share = Share::Added;
             }
             transaction.added = answer.asked.parts;
         } else {
@@ -330,10 +330,10 @@ impl Producer {
         self.buffered = 0;
         let is_doomed = transaction.is_doomed();
         for part in &transaction.parts {
-            let stream = &mut self.streams[part.partition];
-            stream.building = None;
+            let strand = &mut self.strands[part.partition];
+            strand.building = None;
             if !is_doomed {
-                stream.sent.not_acked((part.first, stream.sent.assigned));
+                strand.sent.not_acked((part.first, strand.sent.assigned));
             }
         }
         let records = if is_doomed { 0 } else { transaction.records };
@@ -346,12 +346,12 @@ impl Producer {
         debug_assert_eq!(self.buffered, 0, "a transaction ends after its last batch");
         let is_doomed = transaction.is_doomed();
         for part in transaction.parts.drain(..) {
-            let stream = &mut self.streams[part.partition];
-            stream.share = Share::Nothing;
+            let strand = &mut self.strands[part.partition];
+            strand.share = Share::Nothing;
             if is_doomed {
                 // The server's sequence numbers go on, while those of the delivery check are used again.
-                stream.sequence_base.0 = stream.sequence_base.0.wrapping_sub(stream.sent.assigned - part.first);
-                stream.sent.assigned = part.first;
+                strand.sequence_base.0 = strand.sequence_base.0.wrapping_sub(strand.sent.assigned - part.first);
+                strand.sent.assigned = part.first;
             }
         }
         // A stale entry would close a new batch that has the same numbers.

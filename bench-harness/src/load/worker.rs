@@ -64,7 +64,7 @@ pub struct Job {
 /// The report of a load thread.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Streams of each producer, and its records without an answer.
+    /// Strands of each producer, and its records without an answer.
     pub producers: Vec<(u32, Vec<Sent>, u64)>,
     /// Sets of readers.
     pub readers: Vec<ReaderSet>,
@@ -123,10 +123,10 @@ impl Worker {
             }
             worker.producers.push(producer);
         }
-        let streams = plan.streams() * (1 + usize::from(plan.preload_id.is_some()));
+        let strands = plan.strands() * (1 + usize::from(plan.preload_id.is_some()));
         for (consumers, copy, part, positions, ends) in job.readers {
             let config = &s.consumers[consumers];
-            let mut set = ReaderSet::new(config, copy, part, streams, positions.clone(), ends);
+            let mut set = ReaderSet::new(config, copy, part, strands, positions.clone(), ends);
             let at = worker.readers.len();
             if config.assignment == Assignment::Share {
                 let tokens =

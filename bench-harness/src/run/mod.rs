@@ -394,7 +394,7 @@ impl<'a> Run<'a> {
             (self.progress)(Progress::SettingUp("dropping caches"));
             self.found.notes.extend(setup::drop_caches(self.target, self.flag)?);
         }
-        Ok(verdict::streams(&plan, &outcome, Vec::new()).0)
+        Ok(verdict::strands(&plan, &outcome, Vec::new()).0)
     }
 
     fn start_figures(&mut self, mut seconds: Vec<f64>) {
@@ -461,7 +461,7 @@ fn compose(scenario: &Scenario, plan: &Plan, outcome: &mut Outcome, preload: Vec
     let mut measured = outcome.timeline.between(from, to);
     measured.generator_cpu_s = outcome.cpu_s;
     measured.nodes.clone_from(&outcome.timeline.nodes);
-    let (sent, mut delivery) = verdict::streams(plan, outcome, preload);
+    let (sent, mut delivery) = verdict::strands(plan, outcome, preload);
     verdict::delivery(plan, outcome, &sent, &mut delivery);
     let generator = verdict::generator(scenario, &measured, outcome, quiet);
     let errors = verdict::errors(outcome);

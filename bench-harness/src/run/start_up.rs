@@ -85,7 +85,7 @@ fn first_ack(scenario: &Scenario, topology: &Topology, address: SocketAddr, numb
     template.fill(&Fill {
         records: 1,
         run: 0,
-        stream: 0,
+        strand: 0,
         first_sequence: u64::from(number),
         intended: &Intended { same: now, each: Vec::new() },
         sent_ns: now,

@@ -15,14 +15,14 @@ use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured
 use crate::scenario::{Acks, Scenario};
 use crate::stats::quiet::Quiet;
 
-/// The records of every stream: first those of the run, then those of the preload.
-pub(super) fn streams(plan: &Plan, outcome: &Outcome, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
+/// The records of every strand: first those of the run, then those of the preload.
+pub(super) fn strands(plan: &Plan, outcome: &Outcome, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
     let all = plan.scenario.partitions_per_producer() as usize;
-    let mut sent = vec![Sent::default(); plan.streams()];
+    let mut sent = vec![Sent::default(); plan.strands()];
     let mut delivery = Delivery::default();
-    for (index, streams, unanswered) in outcome.reports.iter().flat_map(|r| &r.producers) {
+    for (index, strands, unanswered) in outcome.reports.iter().flat_map(|r| &r.producers) {
         delivery.unanswered += unanswered;
-        for (i, s) in streams.iter().enumerate() {
+        for (i, s) in strands.iter().enumerate() {
             sent[*index as usize * all + i] = s.clone();
         }
     }
@@ -47,7 +47,7 @@ pub(super) fn sets(outcome: &Outcome) -> BTreeMap<&str, Vec<&ReaderSet>> {
 pub(super) fn delivery(plan: &Plan, outcome: &Outcome, sent: &[Sent], delivery: &mut Delivery) {
     let p = &plan.scenario.producers;
     let verdict = |parts: Vec<&_>| {
-        let set = ReaderSet::finish(&parts, sent, plan.streams(), outcome.ends.as_deref(), p.idempotent || !p.retries);
+        let set = ReaderSet::finish(&parts, sent, plan.strands(), outcome.ends.as_deref(), p.idempotent || !p.retries);
         ConsumerDelivery { losses: if set.lost > 0 && set.caught_up { ReaderSet::losses(&parts, sent, plan) } else { Vec::new() }, ..set }
     };
     delivery.consumers = sets(outcome).into_values().map(verdict).collect();

@@ -4,15 +4,15 @@ use super::reader::Reader;
 use super::{Assignment, Backlog, Scenario, Shape, Transactions};
 use crate::number::number;
 
-/// Most streams (producer and partition) times their readers, which limits the memory of the delivery check.
-const STREAMS_MAX: u64 = 8 << 20;
+/// Most strands (producer and partition) times their readers, which limits the memory of the delivery check.
+const STRANDS_MAX: u64 = 8 << 20;
 /// Most partitions of all topics, and so most topics. The offsets of so many topics are the most that fit one answer of 64 MiB, which is
 /// the largest that the set-up reads.
 pub(super) const PARTITIONS_MAX: u64 = 1_000_000;
 /// Most names in `topic.existing`.
 const TOPICS_MAX: usize = 10_000;
-/// Most consumers of one set: with more, some would have no stream to read. What one host can connect is checked by its run.
-const MEMBERS_MAX: u64 = STREAMS_MAX;
+/// Most consumers of one set: with more, some would have no strand to read. What one host can connect is checked by its run.
+const MEMBERS_MAX: u64 = STRANDS_MAX;
 const WEEK_S: i64 = 604_800;
 /// What a record takes in a log beside its key and value, in a batch of its own.
 const RECORD_OVERHEAD_BYTES: u32 = 80;
@@ -130,7 +130,7 @@ pub(super) fn check(r: &Reader, s: &Scenario) -> Result<(), String> {
     if let Some(set) = s.consumers.iter().find(|set| set.per_topic && u64::from(set.members) * u64::from(s.topic.count) > MEMBERS_MAX) {
         return Err(r.complain(&format!("consumers.{}.members", set.name), format!("topics x members must not exceed {MEMBERS_MAX}")));
     }
-    check_streams(s).map_err(|why| r.complain("producers.count", why))
+    check_strands(s).map_err(|why| r.complain("producers.count", why))
 }
 
 fn check_backlog(s: &Scenario, backlog: Backlog, has_share_group: bool) -> Result<(), String> {
@@ -157,11 +157,11 @@ fn check_backlog(s: &Scenario, backlog: Backlog, has_share_group: bool) -> Resul
     Ok(())
 }
 
-fn check_streams(s: &Scenario) -> Result<(), String> {
+fn check_strands(s: &Scenario) -> Result<(), String> {
     let copies: u64 = s.consumers.iter().map(|set| u64::from(set.copies) * u64::from(set.threads)).sum();
-    let streams = u64::from(s.producers.count) * u64::from(s.partitions_per_producer()) * copies.max(1);
-    if streams > STREAMS_MAX {
-        return Err(format!("producers x partitions x copies of consumers is {streams}, the limit is {STREAMS_MAX}"));
+    let strands = u64::from(s.producers.count) * u64::from(s.partitions_per_producer()) * copies.max(1);
+    if strands > STRANDS_MAX {
+        return Err(format!("producers x partitions x copies of consumers is {strands}, the limit is {STRANDS_MAX}"));
     }
     Ok(())
 }
@@ -189,7 +189,7 @@ impl Scenario {
         scenario.topic.partitions = largest;
         scenario.topic.counts = counts;
         scenario.settings.insert("topic.partitions".to_owned(), largest.to_string());
-        check_streams(&scenario).map_err(|why| format!("topic.existing: {why}"))?;
+        check_strands(&scenario).map_err(|why| format!("topic.existing: {why}"))?;
         if self.title == self.heading() {
             scenario.title = scenario.heading();
         }

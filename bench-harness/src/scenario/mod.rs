@@ -394,8 +394,8 @@ pub struct Producers {
 impl Producers {
     /// Bytes of the value of a record.
     #[inline]
-    pub(crate) fn value_len(&self, stream: u32, sequence: u64) -> usize {
-        self.pool.as_ref().map_or(self.value_bytes as usize, |pool| pool.len_of(stream, sequence))
+    pub(crate) fn value_len(&self, strand: u32, sequence: u64) -> usize {
+        self.pool.as_ref().map_or(self.value_bytes as usize, |pool| pool.len_of(strand, sequence))
     }
 }
 

@@ -1,6 +1,6 @@
 //! `ValuePool`: the values of a load whose records differ, and which of them a record has; the filler of generated values.
 //!
-//! The choice depends only on the record's stream and sequence number. So a retry sends the same batch, and a reader knows each size.
+//! The choice depends only on the record's strand and sequence number. So a retry sends the same batch, and a reader knows each size.
 
 use std::ops::Range;
 
@@ -49,8 +49,8 @@ impl ValuePool {
 
     /// The value of a record, before the delivery header replaces its front.
     #[inline]
-    pub(crate) fn value(&self, stream: u32, sequence: u64) -> &[u8] {
-        let point = sequence.wrapping_add(u64::from(stream) << 24).wrapping_mul(GOLDEN);
+    pub(crate) fn value(&self, strand: u32, sequence: u64) -> &[u8] {
+        let point = sequence.wrapping_add(u64::from(strand) << 24).wrapping_mul(GOLDEN);
         // Rounding may leave the last bound a little short.
         let index = self.bounds.partition_point(|bound| *bound < point).min(self.values.len() - 1);
         &self.bytes[self.values[index].clone()]
@@ -58,8 +58,8 @@ impl ValuePool {
 
     /// The bytes of that value.
     #[inline]
-    pub(crate) fn len_of(&self, stream: u32, sequence: u64) -> usize {
-        if self.shortest == self.longest { self.longest } else { self.value(stream, sequence).len() }
+    pub(crate) fn len_of(&self, strand: u32, sequence: u64) -> usize {
+        if self.shortest == self.longest { self.longest } else { self.value(strand, sequence).len() }
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &[u8]> {

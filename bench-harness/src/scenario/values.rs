@@ -177,12 +177,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thousand_records_of_any_stream_have_the_mix() {
+    fn a_thousand_records_of_any_strand_have_the_mix() {
         let pool = generate(&sizes("100:90, 4KiB: 9%, 50kB:1, 70:0").expect("sound"), Filler::Random, 0.5, 3).expect("small");
         assert_eq!(pool.mean(), 959);
-        for stream in [0, 1, 77_777] {
-            let count = |bytes| (0..1_000).filter(|sequence| pool.len_of(stream, *sequence) == bytes).count();
-            assert!(count(100).abs_diff(900) <= 3 && count(4_096).abs_diff(90) <= 3 && count(50_000).abs_diff(10) <= 3, "{stream}");
+        for strand in [0, 1, 77_777] {
+            let count = |bytes| (0..1_000).filter(|sequence| pool.len_of(strand, *sequence) == bytes).count();
+            assert!(count(100).abs_diff(900) <= 3 && count(4_096).abs_diff(90) <= 3 && count(50_000).abs_diff(10) <= 3, "{strand}");
         }
         let (front, back) = pool.value(0, 0).split_at(50);
         assert!(front.iter().any(|byte| *byte != 0) && back == [0; 50]);
