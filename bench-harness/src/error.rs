@@ -3,10 +3,10 @@
 //! | code | meaning |
 //! |---|---|
 //! | 0 | done, and the result is valid; with `run --objective`: it is met |
-//! | 1 | measured, but the result is invalid or an objective was missed |
+//! | 1 | measured, but the result is invalid, an objective was missed, or `--fail-if-worse` found a figure worse |
 //! | 2 | wrong command line, scenario file or objective; nothing was measured |
 //! | 3 | the target could not be reached, started or kept alive, or refused the set-up; a load host failed |
-//! | 4 | `run --objective` cannot tell whether the objective holds, or a row of `neighbours` cannot tell |
+//! | 4 | `--objective` or `--fail-if-worse` cannot tell, or a row of `neighbours` cannot tell |
 //! | 130 | interrupted; the incomplete result is written and marked |
 
 use std::io;
@@ -23,6 +23,11 @@ pub(crate) const EXIT_TARGET: u8 = 3;
 pub(crate) const EXIT_CANNOT_TELL: u8 = 4;
 /// Exit code of an interrupted run.
 pub(crate) const EXIT_INTERRUPTED: u8 = 130;
+
+/// The graver of two exit codes. A pipeline may let "cannot tell" pass, so that must hide no failure.
+pub(crate) fn graver(one: u8, other: u8) -> u8 {
+    std::cmp::max_by_key(one, other, |code| (*code != EXIT_OK && *code != EXIT_CANNOT_TELL, *code))
+}
 
 /// Why a command ended without a result. Users never see [`BenchError::Interrupted`]: the commands write an interrupted result instead.
 #[derive(Debug, thiserror::Error)]

@@ -99,6 +99,19 @@ pub fn rate(text: &str) -> Result<f64, String> {
     Unit::Rate.parse(text).and_then(|rate| if rate > 0.0 { Ok(rate) } else { Err(format!("{text}: a rate must be above 0")) })
 }
 
+/// A factor above 0, such as `3`, `0.5` or `3x`.
+pub(crate) fn factor(text: &str) -> Result<f64, String> {
+    let factor = text.trim().trim_end_matches(['x', 'X']).parse().ok().filter(|factor: &f64| factor.is_finite() && *factor > 0.0);
+    factor.ok_or_else(|| format!("`{text}` is not a factor above 0, such as 3 or 0.5"))
+}
+
+/// A share from `10%`. Without the sign nobody could tell whether 0.1 is a tenth or a thousandth.
+pub(crate) fn percent(text: &str) -> Result<f64, String> {
+    let percent =
+        text.trim().strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok()).filter(|percent| (0.0..=1e4).contains(percent));
+    percent.map(|percent| percent / 100.0).ok_or_else(|| format!("`{text}` is not a percentage, such as 10%"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,18 +5,19 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::floor::Floors;
+use super::gate::{self, GateArguments};
 use super::progress::Live;
 use super::{ScenarioArguments, ServerArguments, check_writable, interrupt, print, spec, to_json, write_files};
 use crate::adapter::{Server, Spec};
 use crate::compare::{self, Plan, Series};
 use crate::disk::Disk;
-use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
+use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET, graver};
 use crate::interrupt::{Flag, is_raised};
-use crate::objective::Objective;
 use crate::probe;
 use crate::report::{html_compare, terminal};
 use crate::result::comparison::{CompareResult, Measured};
 use crate::run::Progress;
+use crate::run::session::Around;
 use crate::scenario::Scenario;
 use crate::units;
 
@@ -46,9 +47,15 @@ pub(super) struct Arguments {
     /// Measure at these percentages of the slower target's capacity, such as 30,50,70,90. The capacity is measured first.
     #[arg(long, value_name = "LIST")]
     load_levels: Option<String>,
-    /// Compare the highest rates that meet an objective, such as 'p99(produce) <= 50ms'. Each block is a search of a few runs.
+    /// Such as 'p99(e2e, orders) < 2ms'. With streams or --scale, says whether each side meets it; the exit code is B's answer. Otherwise
+    /// compares the highest rates that meet it, and each block is a search of a few runs.
     #[arg(long, conflicts_with = "load_levels")]
     objective: Option<String>,
+    #[command(flatten)]
+    gate: GateArguments,
+    /// Let --fail-if-worse judge the figures whose names contain this, such as 'e2e p99' [default: rate, p50, p99 and CPU time].
+    #[arg(long, requires = "fail_if_worse", value_name = "NAME")]
+    figure: Option<String>,
     /// Repeat a block in which only the load generator was late, at most this often.
     #[arg(long, value_name = "TIMES", default_value_t = 2)]
     repeat_late: usize,
@@ -111,7 +118,11 @@ impl Arguments {
     pub(super) fn check(&self) -> Result<Checked, BenchError> {
         let targets = [spec(&self.a)?, spec(&self.b)?];
         let mut scenario = self.scenario.load(&self.server, &targets)?;
-        if self.load_levels.is_some() || self.objective.is_some() {
+        let objective = self.objective.as_deref().map(super::objective::parse).transpose()?;
+        // These say that the load is the question.
+        let has_own_load = scenario.has_named_streams() || scenario.overrides.contains_key("scale");
+        let (judged, searched) = if has_own_load { (objective, None) } else { (None, objective) };
+        if self.load_levels.is_some() || searched.is_some() {
             scenario.title = scenario.heading_without_rate();
         }
         if !(1..=PAIRS_MAX).contains(&self.pairs) || self.noise_pairs > PAIRS_MAX {
@@ -120,17 +131,16 @@ impl Arguments {
         let levels = self.load_levels.as_deref().map_or(Ok(Vec::new()), compare::parse_levels);
         let levels = levels.map_err(|why| BenchError::Config(format!("--load-levels: {why}")))?;
         self.server.check(&[&targets[0], &targets[1]])?;
-        let objective = self.objective.as_deref().map(Objective::parse).transpose();
         let plan = Plan {
             pairs: self.pairs,
             noise_pairs: self.noise_pairs,
             keep: self.keep,
             keep_max: self.keep_max,
             levels,
-            objective: objective.map_err(|error| BenchError::Config(error.to_string()))?,
+            objective: searched,
             repeat_late: self.repeat_late,
             seed: self.seed,
-            around: self.server.around(),
+            around: Around { asks_nodes: judged.is_some(), objective: judged, is_compared: true, ..self.server.around() },
             probe: self.server.around().probe,
         };
         compare::check(&scenario, &plan)?;
@@ -188,6 +198,11 @@ impl Arguments {
         let _ = probe::own_sha256();
         let mut live = Live::new(self.server.quiet);
         live.line(&format!("{}: {}\nA {}, B {}", scenario.name, scenario.title, self.a, self.b));
+        if !scenario.is_counted() && scenario.start_up.is_none() && plan.objective.is_none() && plan.levels.is_empty() {
+            let (blocks, each_s) = (2 * (plan.pairs + plan.noise_pairs), scenario.warmup_s + scenario.duration_s);
+            let minutes = (blocks as u64 * u64::from(each_s)).div_ceil(60);
+            live.line(&format!("{blocks} blocks of {each_s} s take at least {minutes} min; --pairs and --duration change that"));
+        }
         let outcome = self.blocks(checked, scenario, held, flag, &mut live);
         live.end();
         let mut result = match outcome {
@@ -202,13 +217,18 @@ impl Arguments {
             floors.add_to_comparison(&mut result, scenario, plan, [a, b]);
             result.interrupted = is_raised(flag);
         }
+        result.gate = self.gate.fail_if_worse.map(|limit| compare::gate(&result, limit, self.figure.as_deref()));
         print(&terminal::compare(&result))?;
         write_files(&[(&self.json, &|| to_json(&result)), (&self.html, &|| Ok(html_compare::page_of(&result)))], result.interrupted)?;
-        Ok(match (result.interrupted, &result.ended, result.complaints.is_empty()) {
-            (true, _, _) => EXIT_INTERRUPTED,
-            (false, Some(_), _) => EXIT_TARGET,
-            (false, None, true) => EXIT_OK,
-            (false, None, false) => EXIT_INVALID,
+        let of_objective = result.answers.as_ref().map(|[_, of_b]| super::objective::exit_code(of_b.conclusion.holds));
+        // Both know which complaints bear on their answer.
+        let answered = of_objective.into_iter().chain(result.gate.as_ref().map(gate::exit_code)).reduce(graver);
+        Ok(match answered {
+            _ if result.interrupted => EXIT_INTERRUPTED,
+            _ if result.ended.is_some() => EXIT_TARGET,
+            Some(code) => code,
+            None if result.complaints.is_empty() => EXIT_OK,
+            None => EXIT_INVALID,
         })
     }
 }

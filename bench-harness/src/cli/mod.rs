@@ -2,6 +2,7 @@
 
 mod compare;
 mod floor;
+mod gate;
 mod history;
 mod hosts;
 mod merge;
@@ -39,8 +40,8 @@ const SCHEMA: &str = include_str!("../../schema/result-v1.json");
 
 /// Load tester for Kafka-protocol servers.
 ///
-/// Exit code 0: done and valid; 1: result invalid or objective missed; 2: wrong input; 3: target or host failed;
-/// 4: cannot tell whether the objective holds, or what a neighbour does; 130: interrupted.
+/// Exit code 0: done and valid; 1: result invalid, objective missed or figure worse; 2: wrong input; 3: target or host failed;
+/// 4: cannot tell whether the objective holds, a figure is worse, or what a neighbour does; 130: interrupted.
 #[derive(Parser)]
 #[command(name = "coreline-bench", version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("CORELINE_BUILD_COMMIT"), ")"))]
 struct Cli {
@@ -52,7 +53,7 @@ struct Cli {
 enum Command {
     /// Runs a scenario once and prints the result; with --objective, whether that is met and why not.
     Run(run::Arguments),
-    /// Finds the highest rate that meets an objective.
+    /// Finds the highest rate, or factor of the load, that meets an objective.
     Slo(slo::Arguments),
     /// Keeps writing a trickle through every node and reading it back; judges each minute, and serves metrics for Prometheus.
     Watch(watch::Arguments),
@@ -154,6 +155,9 @@ struct ScenarioArguments {
     /// Records per second, such as 5000 or 10k; bytes per second, such as 10MB/s; or `max`.
     #[arg(long)]
     rate: Option<String>,
+    /// Multiply the rates of all streams by this, such as 3 or 0.5.
+    #[arg(long, value_name = "FACTOR", value_parser = units::factor)]
+    scale: Option<f64>,
     /// Change any other key of the scenario.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -161,7 +165,8 @@ struct ScenarioArguments {
 
 impl ScenarioArguments {
     fn overrides(&self) -> Overrides {
-        Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set: self.set.clone() }
+        let set = self.set.iter().cloned().chain(self.scale.map(|factor| format!("scale={factor}"))).collect();
+        Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set }
     }
 
     /// `targets` are those that the command line names.

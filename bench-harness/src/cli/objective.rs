@@ -1,8 +1,9 @@
 //! Checks `--objective` and `--admin` before anything is measured.
 
 use crate::adapter::Spec;
-use crate::error::BenchError;
+use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INVALID, EXIT_OK};
 use crate::objective::Objective;
+use crate::result::conclusion::Holds;
 use crate::scenario::Scenario;
 use crate::slo::{self, Plan};
 use crate::stages::Scrape;
@@ -19,6 +20,14 @@ pub(super) fn parse(text: &str) -> Result<Objective, BenchError> {
 pub(super) fn check(scenario: &Scenario, objective: &Objective) -> Result<(), BenchError> {
     // No rate is ruled out here: a run with too few records says how long it must be.
     slo::check(scenario, objective, &Plan { floor: 0.0, ceiling: f64::INFINITY, trial_s: scenario.duration_s, warmup_s: 0 })
+}
+
+pub(super) fn exit_code(holds: Holds) -> u8 {
+    match holds {
+        Holds::Met => EXIT_OK,
+        Holds::Missed => EXIT_INVALID,
+        Holds::CannotTell => EXIT_CANNOT_TELL,
+    }
 }
 
 /// `HOST:PORT` of `--admin`, which may be written as the broker logs it.

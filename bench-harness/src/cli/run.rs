@@ -12,12 +12,11 @@ use super::progress::Live;
 use super::{ScenarioArguments, ServerArguments, TargetArguments, check_writable, interrupt, print, to_json, write_files};
 use crate::adapter::Spec;
 use crate::conclusion::decide;
-use crate::error::{BenchError, EXIT_CANNOT_TELL, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
+use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_INVALID, EXIT_OK, EXIT_TARGET};
 use crate::objective::Objective;
 use crate::probe;
 use crate::report::{hdr, html, omb, openmetrics, terminal};
 use crate::result::RunResult;
-use crate::result::conclusion::Holds;
 use crate::run as runs;
 use crate::run::session::{self, Around};
 
@@ -151,10 +150,9 @@ fn finish(outputs: &Outputs, mut result: RunResult, objective: Option<&Objective
     Ok(match result.objective.as_ref().map(|conclusion| conclusion.holds) {
         _ if is_interrupted => EXIT_INTERRUPTED,
         _ if result.target.died.is_some() => EXIT_TARGET,
-        Some(Holds::Met) => EXIT_OK,
-        Some(Holds::CannotTell) => EXIT_CANNOT_TELL,
+        Some(holds) => objective::exit_code(holds),
         None if result.load_hosts.iter().any(|host| host.missing.is_some()) => EXIT_TARGET,
         None if result.verdict.valid => EXIT_OK,
-        Some(Holds::Missed) | None => EXIT_INVALID,
+        None => EXIT_INVALID,
     })
 }

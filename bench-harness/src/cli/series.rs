@@ -8,7 +8,7 @@ use clap::{Args, Parser};
 use super::compare::{self, Held};
 use super::{interrupt, print};
 use crate::compare::Series;
-use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK};
+use crate::error::{BenchError, EXIT_INTERRUPTED, EXIT_OK, graver};
 use crate::interrupt::is_raised;
 use crate::units;
 
@@ -32,7 +32,7 @@ struct One {
     arguments: compare::Arguments,
 }
 
-/// Checks all comparisons before the first, and goes on after one that fails. The exit code is the highest.
+/// Checks all comparisons before the first, and goes on after one that fails. The exit code is the gravest.
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let mut all = Vec::new();
     for words in arguments.comparisons.split(|word| word == "then") {
@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         if is_raised(&flag) {
             return Ok(EXIT_INTERRUPTED);
         }
-        worst = worst.max(code);
+        worst = graver(worst, code);
     }
     Ok(worst)
 }

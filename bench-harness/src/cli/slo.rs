@@ -24,16 +24,16 @@ pub(super) struct Arguments {
     objective: String,
     #[command(flatten)]
     target: TargetArguments,
-    /// Exit with 1 if the rate is below this, records per second. Lower rates are not tried.
-    #[arg(long, value_name = "RATE", value_parser = units::rate)]
-    at_least: Option<f64>,
-    /// Lowest rate to try.
-    #[arg(long, value_name = "RATE", default_value = "10", value_parser = units::rate)]
-    min_rate: f64,
-    /// Highest rate to try.
-    #[arg(long, value_name = "RATE", default_value = "5M", value_parser = units::rate)]
-    max_rate: f64,
-    /// Duration of each trial [default: --duration or 10s].
+    /// Exit with 1 if the rate is below this: records per second, or a factor of the scenario's load such as 2x. Lower rates are not tried.
+    #[arg(long, value_name = "RATE", value_parser = amount)]
+    at_least: Option<Amount>,
+    /// Lowest rate or factor to try.
+    #[arg(long, value_name = "RATE", default_value = "10", value_parser = amount)]
+    min_rate: Amount,
+    /// Highest rate or factor to try.
+    #[arg(long, value_name = "RATE", default_value = "5M", value_parser = amount)]
+    max_rate: Amount,
+    /// Duration of each trial [default: --duration, or else 10s; with streams their whole duration].
     #[arg(long, value_name = "TIME", value_parser = units::seconds_within(1..=86_400))]
     trial: Option<u32>,
     /// Warm-up before each trial except the first.
@@ -52,16 +52,38 @@ pub(super) struct Arguments {
 /// Default duration of a trial, seconds.
 const TRIAL_S: u32 = 10;
 
+/// How much load.
+#[derive(Clone, Copy)]
+enum Amount {
+    Rate(f64),
+    Factor(f64),
+}
+
+fn amount(text: &str) -> Result<Amount, String> {
+    if text.ends_with(['x', 'X']) { units::factor(text).map(Amount::Factor) } else { units::rate(text).map(Amount::Rate) }
+}
+
 pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let objective = super::objective::parse(&arguments.objective)?;
     let mut scenario = arguments.scenario.load(&arguments.server, arguments.target.spec()?.as_slice())?;
     let named = super::target_of(arguments.target.text(), &scenario).to_owned();
     scenario.title = scenario.heading_without_rate();
+    let base_rate = slo::base_rate(&scenario);
+    let rate_of = |amount| match amount {
+        Amount::Rate(rate) => Ok(rate),
+        Amount::Factor(factor) => base_rate.map(|rate| rate * factor).ok_or_else(|| {
+            BenchError::Config(format!("{factor}x: {} has neither streams nor a constant rate; write records per second", scenario.name))
+        }),
+    };
+    let (at_least, min_rate, ceiling) =
+        (arguments.at_least.map(rate_of).transpose()?, rate_of(arguments.min_rate)?, rate_of(arguments.max_rate)?);
+    // A shorter trial might miss the bursts.
+    let usual_s = if scenario.has_named_streams() { scenario.duration_s } else { TRIAL_S };
     let plan = Plan {
         // A miss at --at-least answers the question.
-        floor: arguments.at_least.map_or(arguments.min_rate, |least| least.min(arguments.max_rate).max(arguments.min_rate)),
-        ceiling: arguments.max_rate,
-        trial_s: arguments.trial.or(arguments.scenario.duration).unwrap_or(TRIAL_S),
+        floor: at_least.map_or(min_rate, |least| least.min(ceiling).max(min_rate)),
+        ceiling,
+        trial_s: arguments.trial.or(arguments.scenario.duration).unwrap_or(usual_s),
         warmup_s: arguments.trial_warmup,
     };
     slo::check(&scenario, &objective, &plan)?;
@@ -80,7 +102,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
         server.admit(&mut scenario.guard, arguments.server.consent, None, &flag)?;
         server.start_fresh()?;
         let mut show = |event: Progress<'_>| live.borrow_mut().show(&event);
-        slo::run(&scenario, &objective, &plan, server, &flag, &mut show, &mut |trial| live.borrow_mut().line(&trial_line(trial)))
+        slo::run(&scenario, &objective, &plan, server, &flag, &mut show, &mut |trial| live.borrow_mut().line(&trial_line(trial, base_rate)))
     });
     live.borrow_mut().end();
     let result = match outcome {
@@ -95,7 +117,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     Ok(match result.answer.rate {
         _ if result.interrupted => EXIT_INTERRUPTED,
         _ if result.ended.is_some() => EXIT_TARGET,
-        Some(rate) if result.answer.sure != Sure::Never && arguments.at_least.is_none_or(|least| rate >= least) => EXIT_OK,
+        Some(rate) if result.answer.sure != Sure::Never && at_least.is_none_or(|least| rate >= least) => EXIT_OK,
         _ => EXIT_INVALID,
     })
 }

@@ -73,6 +73,9 @@ impl Arguments {
         if let Some(figure) = counted.into_iter().find(|figure| !is_judged(*figure)) {
             return refuse(format!("watch does not judge {figure}, only latencies, errors, loss and delivered"));
         }
+        if let Some(term) = objective.terms.iter().find(|term| term.stream.is_some()) {
+            return refuse(format!("watch has no streams, so it does not judge {}", term.subject()));
+        }
         let is_name = self.topic.len() <= 249 && self.topic.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         if !self.topic.starts_with(NAME) || !is_name {
             return refuse(format!("--topic must be a name that begins with {NAME}, such as {NAME}-east: it writes to no other topic"));
@@ -131,7 +134,7 @@ impl Arguments {
         let files = ClientFiles { driver: None, properties: self.command_config.clone(), target };
         let scenario =
             scenario::load_with(objective::SCENARIO, &Overrides { rate: Some(rate.to_string()), set, ..Overrides::default() }, &files)?;
-        if scenario.producers.acks == Acks::None {
+        if scenario.stream().producers.acks == Acks::None {
             return refuse("watch needs acknowledgements to tell a loss from an outage; add --set producers.acks=1".to_owned());
         }
         Ok(scenario)

@@ -89,6 +89,21 @@ impl TopicIndex {
 }
 
 impl Topology {
+    /// The topics of several streams, to list them and to count their leaders. Its partitions have no numbers.
+    pub(crate) fn joined(all: &[Topology]) -> Topology {
+        let mut joined = all.first().cloned().unwrap_or_default();
+        if all.len() > 1 {
+            (joined.topics, joined.counts) = all.iter().flat_map(Topology::counted_topics).unzip();
+            (joined.ids, joined.index) = (Vec::new(), None);
+        }
+        for other in all.iter().skip(1) {
+            let index = |leader: u16| joined.nodes.iter().position(|node| node.id == other.nodes[usize::from(leader)].id);
+            let leaders: Vec<_> = other.leaders.iter().map(|leader| Some(index((*leader)?)? as u16)).collect();
+            joined.leaders.extend(leaders);
+        }
+        joined
+    }
+
     /// How one node is reached, if it has TLS or SASL.
     pub fn access(&self, node: &Node) -> Option<Tls> {
         self.tls.as_ref().map(|access| self.hosts.get(&node.id).map_or_else(|| access.clone(), |host| access.to(host)))

@@ -5,6 +5,7 @@ use crate::error::BenchError;
 use crate::result::RunResult;
 use crate::result::comparison::CompareResult;
 use crate::result::distance::compared;
+use crate::result::figures::HIGHEST_RATE;
 use crate::result::floor::Distance;
 use crate::scenario::Scenario;
 
@@ -17,7 +18,7 @@ pub(crate) fn on_floor(
 ) -> Result<RunResult, BenchError> {
     match (&plan.objective, result.levels.as_ref().and_then(|levels| levels.at.last())) {
         (Some(objective), _) => {
-            let [a, b] = values(result, highest_rate::FIGURE);
+            let [a, b] = values(result, HIGHEST_RATE);
             highest_rate::search(scenario, objective, a.zip(b).map(|(a, b)| a.max(b)), run)
         }
         (None, Some(level)) => run(&levels::loaded(scenario, Some(level.rate))),
@@ -29,7 +30,7 @@ pub(crate) fn on_floor(
 pub(crate) fn distances(result: &CompareResult, plan: &Plan, floor: &RunResult) -> [Vec<Distance>; 2] {
     [0, 1].map(|side| {
         // The other figures of a search are those of different loads.
-        let figures = compared(floor).filter(|figure| plan.objective.is_none() || figure.name == highest_rate::FIGURE);
+        let figures = compared(floor).filter(|figure| plan.objective.is_none() || figure.name == HIGHEST_RATE);
         figures.filter_map(|figure| Some(Distance::of(values(result, &figure.label())[side]?, &figure))).collect()
     })
 }

@@ -7,12 +7,11 @@ use super::{levels, trials};
 use crate::error::BenchError;
 use crate::objective::Objective;
 use crate::result::RunResult;
+use crate::result::figures::HIGHEST_RATE;
 use crate::result::search::Purpose;
 use crate::scenario::Scenario;
 use crate::slo;
 
-/// The figure with the answer.
-pub(super) const FIGURE: &str = "objective_met.records_per_s";
 /// The first step, and how close the rates that met and missed the objective are at the end.
 const STEP: f64 = 1.2;
 const STEP_MAX: f64 = STEP * STEP * STEP * STEP;
@@ -27,7 +26,7 @@ pub(super) fn search(
     start: Option<f64>,
     one: &mut dyn FnMut(&Scenario) -> Result<RunResult, BenchError>,
 ) -> Result<RunResult, BenchError> {
-    let mut search = HighestRate::from(start.or(scenario.load.rate).unwrap_or(1000.0));
+    let mut search = HighestRate::from(start.or(scenario.stream().load.rate).unwrap_or(1000.0));
     let mut best = None;
     loop {
         let rate = search.rate();
@@ -39,7 +38,7 @@ pub(super) fn search(
         // The figures of this run are compared too, so it must be valid and must have delivered its rate in time.
         let met = trial.met && result.verdict.valid && trial.delivered >= crate::conclusion::DELIVERED_MIN;
         if met {
-            result.figures.insert(FIGURE.into(), rate);
+            result.figures.insert(HIGHEST_RATE.into(), rate);
             best = Some(result.clone());
         }
         if !search.record(met) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::result::comparison::{Level, Measured, Side};
-use crate::scenario::{Scenario, Shape};
+use crate::scenario::{Load, Scenario, Shape};
 use crate::stats;
 
 /// Most levels of a comparison.
@@ -36,7 +36,11 @@ pub fn parse_levels(text: &str) -> Result<Vec<u32>, String> {
 /// Why a scenario does not support levels.
 pub(super) fn refused(scenario: &Scenario) -> Option<&'static str> {
     match () {
-        () if scenario.start_up.is_some() || scenario.producers.count == 0 => Some("the scenario sends no records at a rate"),
+        () if scenario.start_up.is_some() || scenario.producer_count() == 0 => Some("the scenario sends no records at a rate"),
+        () if scenario.has_named_streams() || scenario.stream().producers.batches.is_some() => {
+            Some("streams and batch_records have no full speed; use --scale, or `slo`")
+        }
+        () if scenario.overrides.contains_key("scale") => Some("the levels set the rate; leave --scale out"),
         () if scenario.is_counted() => Some("the scenario ends after a number of records"),
         () if scenario.restart.is_some() => Some("the scenario restarts the server"),
         () if scenario.overrides.contains_key("load.rate") => Some("the levels set the rate; leave --rate out"),
@@ -47,7 +51,7 @@ pub(super) fn refused(scenario: &Scenario) -> Option<&'static str> {
 /// The scenario as a closed loop (`None`) or with a rate.
 pub(super) fn loaded(scenario: &Scenario, rate: Option<f64>) -> Scenario {
     let mut scenario = scenario.clone();
-    (scenario.load.rate, scenario.load.shape) = (rate, Shape::Constant);
+    scenario.stream_mut().load = Load { rate, shape: Shape::Constant };
     scenario.settings.insert("load.rate".into(), rate.map_or("max".into(), |rate| rate.to_string()));
     scenario.settings.insert("load.shape".into(), "constant".into());
     scenario
@@ -122,7 +126,7 @@ mod tests {
         let of = |name: &str, overrides: Overrides| load(name, &overrides).expect("committed");
         let scenario = of("shape-burst", Overrides::default());
         let at = loaded(&scenario, Some(1_500.0));
-        assert_eq!((at.load.rate, &at.load.shape), (Some(1_500.0), &Shape::Constant));
+        assert_eq!((at.stream().load.rate, &at.stream().load.shape), (Some(1_500.0), &Shape::Constant));
         assert_eq!(at.settings.get("load.rate").and_then(|text| text.parse().ok()), Some(1_500.0), "what its figures go by");
         assert_eq!(loaded(&scenario, None).settings.get("load.rate").map(String::as_str), Some("max"));
         for (name, words) in [("start-up", "no records"), ("idle", "no records"), ("restart", "restarts")] {

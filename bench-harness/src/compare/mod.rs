@@ -6,7 +6,9 @@
 //! not measured is stopped with SIGSTOP, so that a JVM is warm in every block. A block that is invalid only because the load generator was
 //! late is repeated a few times, and the result reports it. Nothing that a server did is repeated.
 
+mod course;
 mod floor;
+mod gate;
 mod highest_rate;
 mod levels;
 mod order;
@@ -20,6 +22,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::adapter::Server;
+use crate::conclusion::Pool;
 use crate::cost::HostCounts;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
@@ -42,6 +45,7 @@ pub use levels::parse_levels;
 pub use order::blocks;
 
 pub(crate) use floor::{distances, on_floor};
+pub(crate) use gate::gate;
 pub(crate) use warm_up::Series;
 
 use rows::{complaints, rows};
@@ -71,7 +75,7 @@ pub struct Plan {
     pub repeat_late: usize,
     /// Seed of the bootstrap.
     pub seed: u64,
-    /// Measurements around each block.
+    /// Measurements around each block. With an objective each block is judged by it, and each side gets an answer.
     pub around: Around,
     /// Time of the disk probes before and after; `None`: none.
     pub probe: Option<Duration>,
@@ -127,6 +131,9 @@ pub(crate) fn run(
 pub fn check(scenario: &Scenario, plan: &Plan) -> Result<(), BenchError> {
     if let Some(objective) = &plan.objective {
         slo::check(scenario, objective, &trials(scenario))?;
+    }
+    if let Some(objective) = &plan.around.objective {
+        slo::check(scenario, objective, &slo::Plan { ceiling: f64::INFINITY, ..trials(scenario) })?;
     }
     match levels::refused(scenario).filter(|_| !plan.levels.is_empty()) {
         Some(why) => Err(BenchError::Config(format!("--load-levels and scenario {}: {why}", scenario.name))),
@@ -204,6 +211,12 @@ impl InTurns<'_> {
             };
             let again = attempt < self.plan.repeat_late && is_only_late(&result.verdict);
             let died = result.target.died.clone().filter(|_| self.keep.is_some());
+            if let Some(objective) = self.plan.around.objective.as_ref().filter(|_| !again) {
+                collected.pools[block.side as usize].add(&block.to_string(), &result, objective);
+            }
+            if !again && self.plan.objective.is_none() && block.level.is_none() {
+                collected.courses.add(block.side, &result);
+            }
             let measured = collected.add(block, again, result);
             (self.tell)(&block.to_string(), Some(measured));
             if let Some(why) = died {
@@ -225,7 +238,7 @@ impl InTurns<'_> {
         side: Side,
         so_far: &Collected,
     ) -> Result<RunResult, BenchError> {
-        let last = so_far.blocks.iter().rev().filter(|m| m.block.side == side).find_map(|m| m.figures.get(highest_rate::FIGURE));
+        let last = so_far.blocks.iter().rev().filter(|m| m.block.side == side).find_map(|m| m.figures.get(figures::HIGHEST_RATE));
         highest_rate::search(scenario, objective, last.copied(), &mut |trial| self.one(trial, side))
     }
 
@@ -304,6 +317,8 @@ fn rest(server: &mut Server, scenario: &Scenario, flag: &Flag) {
 #[derive(Default)]
 struct Collected {
     steal: steal::Steal,
+    pools: [Pool; 2],
+    courses: course::Courses,
     /// The probe before the first block.
     disk: Option<serde_json::Value>,
     /// Of each side's blocks; with levels of those at the highest.
@@ -378,6 +393,7 @@ impl Collected {
         against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));
         let [mut a, mut b] = self.targets;
         [a.limit, b.limit] = self.limits.map(|all| Limit::typical(&all, plan.objective.is_some()));
+        let judged = plan.around.objective.as_ref();
         CompareResult {
             schema: 1,
             tool_version: env!("CARGO_PKG_VERSION").into(),
@@ -392,6 +408,10 @@ impl Collected {
             capacity_blocks: self.capacity_blocks,
             a,
             b,
+            objective: plan.objective.as_ref().or(judged).map(|objective| objective.text.clone()),
+            answers: judged.map(|objective| self.pools.map(|pool| pool.answer(objective))),
+            gate: None,
+            streams: self.courses.finish(),
             kept,
             warm_up: self.warm_up,
             seed: plan.seed,

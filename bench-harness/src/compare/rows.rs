@@ -11,7 +11,8 @@ pub(super) fn complaints(blocks: &[Measured]) -> Vec<String> {
     let mut all: BTreeMap<(Option<u32>, Side, &str), (usize, &str)> = BTreeMap::new();
     for measured in blocks.iter().filter(|measured| !measured.verdict.valid) {
         for reason in &measured.verdict.reasons {
-            let kind = reason.split([':', ',']).next().unwrap_or(reason);
+            let stream = reason.strip_prefix("stream ").and_then(|_| reason.find(": ")).map_or(0, |at| at + 2);
+            let kind = &reason[..reason[stream..].find([':', ',']).map_or(reason.len(), |at| stream + at)];
             all.entry((measured.block.level, measured.block.side, kind)).or_insert((0, reason)).0 += 1;
         }
     }
@@ -29,8 +30,20 @@ pub(super) fn rows(blocks: &[Measured], better: &[(String, Better)], seed: u64) 
     levels.into_iter().flat_map(|level| rows_at(level, blocks, better, seed)).collect()
 }
 
-fn rows_at(level: Option<u32>, blocks: &[Measured], better: &[(String, Better)], seed: u64) -> Vec<Row> {
-    let blocks: Vec<&Measured> = blocks.iter().filter(|measured| measured.block.level == level).collect();
+/// The values `(a, b)` of a figure in the complete pairs of a level, or in its noise pairs.
+pub(super) fn pairs(blocks: &[Measured], level: Option<u32>, figure: &str, noise: bool) -> Vec<(f64, f64)> {
+    let mut pairs: BTreeMap<usize, (Vec<f64>, Vec<f64>)> = BTreeMap::new();
+    for measured in blocks.iter().filter(|m| m.block.noise == noise && m.block.level == level) {
+        let (first, second) = pairs.entry(measured.block.pair).or_default();
+        // In a noise pair the second block takes the place of B.
+        let as_b = if noise { !first.is_empty() } else { measured.block.side == Side::B };
+        if as_b { second } else { first }.extend(measured.figures.get(figure));
+    }
+    pairs.values().filter_map(|(a, b)| Some((*a.first()?, *b.first()?))).collect()
+}
+
+fn rows_at(level: Option<u32>, all: &[Measured], better: &[(String, Better)], seed: u64) -> Vec<Row> {
+    let blocks: Vec<&Measured> = all.iter().filter(|measured| measured.block.level == level).collect();
     // Figures that only other levels have (a quantile with too few records here) get no row.
     let better = better.iter().filter(|(figure, _)| blocks.iter().any(|measured| measured.figures.contains_key(figure)));
     let row = |(figure, better): &(String, Better)| {
@@ -39,18 +52,8 @@ fn rows_at(level: Option<u32>, blocks: &[Measured], better: &[(String, Better)],
             let values: Vec<f64> = blocks.iter().filter(|m| m.block.side == side).filter_map(|m| value(m)).collect();
             stats::median(&values)
         };
-        let pairs = |noise: bool| -> Vec<(f64, f64)> {
-            let mut pairs: BTreeMap<usize, (Vec<f64>, Vec<f64>)> = BTreeMap::new();
-            for measured in blocks.iter().filter(|m| m.block.noise == noise) {
-                let (first, second) = pairs.entry(measured.block.pair).or_default();
-                // In a noise pair the second block takes the place of B.
-                let as_b = if noise { !first.is_empty() } else { measured.block.side == Side::B };
-                if as_b { second.extend(value(measured)) } else { first.extend(value(measured)) }
-            }
-            pairs.values().filter_map(|(a, b)| Some((*a.first()?, *b.first()?))).collect()
-        };
-        let whole = pairs(false);
-        let (ratio, noise) = (stats::ratio(&whole, seed), stats::noise(&pairs(true), seed));
+        let whole = pairs(all, level, figure, false);
+        let (ratio, noise) = (stats::ratio(&whole, seed), stats::noise(&pairs(all, level, figure, true), seed));
         let (a, b): (Vec<f64>, Vec<f64>) = whole.into_iter().unzip();
         let typical = |values: &[f64], of| if ratio.is_some() { stats::geometric_mean(values) } else { side(of) };
         Row {

@@ -50,7 +50,8 @@ fn number(result: &RunResult, key: &str) -> Option<f64> {
 
 fn transaction_ns(result: &RunResult) -> Option<f64> {
     let of_producer = result.measured.counts.scheduled as f64 / result.measured.seconds / number(result, "producers.count")?;
-    let by_number = number(result, "producers.transaction_records").map(|records| (records - 1.0) / of_producer * 1e9);
+    let at_once = number(result, "producers.records_at_once").unwrap_or(1.0);
+    let by_number = number(result, "producers.transaction_records").map(|records| (records - at_once).max(0.0) / of_producer * 1e9);
     let by_time = number(result, "producers.transaction_ms").map(|ms| ms * 1e6);
     by_number.into_iter().chain(by_time).reduce(f64::min)
 }

@@ -1,4 +1,4 @@
-//! What an answer does not cover: nodes, shards and disks without load, and a node that is worse than the whole. Pure.
+//! What an answer does not cover: nodes, shards and disks without load, and a node or stream that is worse than the whole. Pure.
 
 use coreline_text::figures::list;
 use coreline_text::visible::harmless;
@@ -17,8 +17,12 @@ fn passed_over(result: &RunResult) -> Vec<i32> {
     leaders.map(|(node, _)| *node).collect()
 }
 
+/// Whether some partitions may get no records by design.
 fn is_keyed(result: &RunResult) -> bool {
-    result.settings.get("producers.partitioner").is_some_and(|partitioner| partitioner == "keyed")
+    let is_skewed = result.settings.get("producers.partition_shares").is_some_and(|shares| shares != "[]");
+    is_skewed
+        || !result.streams.is_empty()
+        || result.settings.get("producers.partitioner").is_some_and(|partitioner| partitioner == "keyed")
 }
 
 /// Why a run that was meant to load a node proves nothing.
@@ -36,11 +40,14 @@ pub(super) fn notes(result: &RunResult, objective: &Objective, terms: &[Outcome]
     if !unloaded.is_empty() {
         notes.push(format!("the answer does not cover {}, which led no partition with records of the run", named(&unloaded)));
     }
-    for (term, _) in objective.terms.iter().zip(terms).filter(|(_, outcome)| outcome.met && result.measured.nodes.len() > 1) {
-        for (node, latency) in &result.measured.nodes {
+    for (term, _) in objective.terms.iter().zip(terms).filter(|(_, outcome)| outcome.met) {
+        let own = result.part(term.stream.as_deref());
+        let of_nodes = own.measured.nodes.iter().filter(|_| own.measured.nodes.len() > 1).map(|(node, all)| (format!("node {node}"), all));
+        let of_streams = own.streams.iter().map(|(name, stream)| (format!("the stream {name}"), &stream.measured.latency));
+        for (part, latency) in of_streams.chain(of_nodes) {
             let own = term.figure.latency().and_then(|which| nodes::figure_of(latency.get(&metric(which))?, term.figure));
             if let Some(ns) = own.filter(|ns| !term.comparison.holds(*ns, term.value)) {
-                notes.push(format!("{term} holds for all records together, but those of node {node} have {}", term.figure.show(ns)));
+                notes.push(format!("{term} holds for all records together, but those of {part} have {}", term.figure.show(ns)));
             }
         }
     }

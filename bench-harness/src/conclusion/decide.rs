@@ -2,11 +2,13 @@
 //!
 //! A late load generator only adds to the measured times. So it cannot fake "met", and it leaves a miss open only if it can account for it.
 
+use std::collections::BTreeSet;
+
 use super::{asked, behind, coverage};
 use crate::objective::{Comparison, Figure, Figures, Latency, Objective, Outcome, Term, share_percent, show_time};
 use crate::result::conclusion::{Conclusion, Holds};
 use crate::result::figures::metric;
-use crate::result::validity::{LATE, UNSENT, is_late};
+use crate::result::validity::{LATE, UNSENT, is_late, of_stream};
 use crate::result::{Metric, RunResult, is_bound};
 use crate::stats::latency::{Latency as Histogram, SAMPLES_BEYOND};
 
@@ -22,79 +24,111 @@ const ON_TIME: &str =
 /// A conclusion that has no explanation yet.
 pub(crate) struct Decision {
     pub(crate) conclusion: Conclusion,
-    /// The first latency that is surely too high.
-    pub(crate) missed_latency: Option<Figure>,
+    /// One latency of each stream, and of all together (`None`), that may be too high.
+    pub(super) high: Vec<Term>,
+    /// Those of them that explain a miss.
+    pub(super) missed_streams: BTreeSet<Option<String>>,
+}
+
+/// What speaks against "met", in sentences.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Findings {
+    pub(super) faults: Vec<String>,
+    pub(super) doubts: Vec<String>,
 }
 
 pub(crate) fn decide(result: &RunResult, objective: &Objective) -> Decision {
-    let terms = objective.judge(result);
-    let mut faults = Vec::new();
-    let mut doubts = Vec::new();
-    let mut missed = Vec::new();
-    let is_complete = !result.interrupted && result.target.died.is_none();
-    if is_complete {
-        let needs_rate = |(term, outcome): &(&Term, &Outcome)| {
-            let is_open = matches!(term.figure, Figure::Quantile(..)) || outcome.met && term.figure.latency().is_some();
-            is_open && result.is_closed_loop()
-        };
-        doubts.extend(objective.terms.iter().zip(&terms).find(needs_rate).map(|(term, _)| without_rate(result, term)));
-        for (term, outcome) in objective.terms.iter().zip(&terms).filter(|pair| !pair.1.met && !needs_rate(pair)) {
-            match outcome.measured {
-                None => doubts.push(too_few(result, term).unwrap_or_else(|| format!("{} was {}", term.figure, outcome.shown))),
-                Some(measured) if was_not_offered(result, term) => {
-                    let why = format!("the server took all that the run offered, which is only {}. Use a higher --rate", outcome.shown);
-                    // A run at just the rate that is asked for falls short by the records that are on their way at its end.
-                    let is_at_limit = measured >= term.value * (DELIVERED_MIN - asked::undue_share(result));
-                    if is_at_limit { &mut doubts } else { &mut faults }.push(why);
-                }
-                Some(_) => match excusing_lateness(result, term) {
-                    Some(late_ns) => doubts.push(format!(
-                        "the load generator was late by {}, which can account for {} of {}. {ON_TIME}",
-                        show_time(late_ns),
-                        term.figure,
-                        outcome.shown
-                    )),
-                    None => missed.push(term),
-                },
-            }
-        }
-        let is_harm = |reason: &&String| !reason.starts_with(LATE) && !reason.contains(UNSENT);
-        faults.extend(result.verdict.reasons.iter().filter(is_harm).cloned());
-        let shortfalls = shortfalls(result, objective);
-        match generator_fell_behind(result).filter(|_| !shortfalls.is_empty()) {
-            Some(why) => doubts.push(why),
-            None => faults.extend(shortfalls),
-        }
-        match consumers_behind(result, objective) {
-            Some(behind) if may_have_held_up(result, behind.seconds) => {
-                doubts.push(format!("{}, but the load generator may have held them up. {ON_TIME}", behind.sentence));
-            }
-            behind => faults.extend(behind.map(|behind| behind.sentence)),
-        }
-        doubts.extend(coverage::doubt(result));
-    } else {
+    weigh(result, objective, of_load(result, objective))
+}
+
+fn is_complete(result: &RunResult) -> bool {
+    !result.interrupted && result.target.died.is_none()
+}
+
+/// What a run shows whatever the terms' values are: whether every stream was taken, kept and read.
+pub(super) fn of_load(result: &RunResult, objective: &Objective) -> Findings {
+    let (mut faults, mut doubts) = (Vec::new(), Vec::new());
+    if !is_complete(result) {
         let why = result.target.died.as_ref().map_or("it was interrupted".to_owned(), |why| format!("the target died: {why}"));
-        doubts.push(format!("the run is incomplete, because {why}"));
+        return Findings { faults, doubts: vec![format!("the run is incomplete, because {why}")] };
     }
+    let is_harm = |reason: &&String| !reason.starts_with(LATE) && !reason.contains(UNSENT);
+    faults.extend(result.verdict.reasons.iter().filter(is_harm).cloned());
+    for (name, stream) in result.parts() {
+        let shortfalls = shortfalls(stream, objective);
+        match generator_fell_behind(stream, is_late(&result.verdict)).filter(|_| !shortfalls.is_empty()) {
+            Some(why) => doubts.push(of_stream(name, &why)),
+            None => faults.extend(shortfalls.iter().map(|why| of_stream(name, why))),
+        }
+        match consumers_behind(stream, name, objective) {
+            Some(behind) if may_have_held_up(stream, behind.seconds) => {
+                doubts.push(of_stream(name, &format!("{}, but the load generator may have held them up. {ON_TIME}", behind.sentence)));
+            }
+            behind => faults.extend(behind.map(|behind| of_stream(name, &behind.sentence))),
+        }
+    }
+    doubts.extend(coverage::doubt(result));
+    Findings { faults, doubts }
+}
+
+/// Judges the terms, and decides with what else was found.
+pub(super) fn weigh(whole: &RunResult, objective: &Objective, found: Findings) -> Decision {
+    let terms = objective.judge(whole);
+    let (mut faults, mut doubts, mut missed) = (Vec::new(), Vec::new(), Vec::new());
+    let needs_rate = |(term, outcome): &(&Term, &Outcome)| {
+        let is_open = matches!(term.figure, Figure::Quantile(..)) || outcome.met && term.figure.latency().is_some();
+        is_open && whole.is_closed_loop()
+    };
+    let judged = || objective.terms.iter().zip(&terms).filter(|_| is_complete(whole));
+    doubts.extend(judged().find(needs_rate).map(|(term, _)| without_rate(whole, term)));
+    for (term, outcome) in judged().filter(|pair| !pair.1.met && !needs_rate(pair)) {
+        let result = whole.part(term.stream.as_deref());
+        match outcome.measured {
+            None => doubts.push(too_few(result, term).unwrap_or_else(|| format!("{} was {}", term.subject(), outcome.shown))),
+            Some(measured) if was_not_offered(result, term) => {
+                let option = if whole.streams.is_empty() { "--rate" } else { "--scale" };
+                let why = format!("the server took all that the run offered, which is only {}. Use a higher {option}", outcome.shown);
+                // A run at just the rate that is asked for falls short by the records that are on their way at its end.
+                let is_at_limit = measured >= term.value * (DELIVERED_MIN - asked::undue_share(result));
+                if is_at_limit { &mut doubts } else { &mut faults }.push(why);
+            }
+            Some(_) => match excusing_lateness(result, term) {
+                Some(late_ns) => doubts.push(format!(
+                    "the load generator was late by {}, which can account for {} of {}. {ON_TIME}",
+                    show_time(late_ns),
+                    term.subject(),
+                    outcome.shown
+                )),
+                None => missed.push(term),
+            },
+        }
+    }
+    faults.extend(found.faults);
+    doubts.extend(found.doubts);
     let (holds, reasons) = match () {
         () if !missed.is_empty() || !faults.is_empty() => (Holds::Missed, faults),
         () if !doubts.is_empty() => (Holds::CannotTell, doubts),
-        () if is_late(&result.verdict) => {
+        () if is_late(&whole.verdict) => {
             (Holds::Met, vec!["the load generator was late, so the times are too high to quote; the objective holds even so".to_owned()])
         }
         () => (Holds::Met, Vec::new()),
     };
-    // Records that never came can leave too few for a percentile. Those that came may still show why.
-    let slowest = |term: &Term| Some(Figure::Max(term.figure.latency()?)).filter(|max| result.figure(*max).is_ok_and(|ns| ns > term.value));
-    let unmeasured =
-        objective.terms.iter().filter(|term| holds == Holds::Missed && is_latency_limit(term) && result.figure(term.figure).is_err());
-    let missed_latency =
-        missed.into_iter().filter(|term| is_latency_limit(term)).map(|term| term.figure).chain(unmeasured.filter_map(slowest)).next();
-    let (notes, time, hosts) = (coverage::notes(result, objective, &terms), Vec::new(), Vec::new());
-    Decision {
-        conclusion: Conclusion { objective: objective.text.clone(), holds, terms, reasons, time, hosts, cause: None, node: None, notes },
-        missed_latency,
-    }
+    // Records that never came, or a short run, can leave too few for a percentile. Those that came may still show why.
+    let slowest = |(term, _): (&Term, &Outcome)| {
+        let max = Figure::Max(term.figure.latency()?);
+        whole.part(term.stream.as_deref()).figure(max).is_ok_and(|ns| ns > term.value).then(|| Term { figure: max, ..term.clone() })
+    };
+    let unmet = || judged().filter(|(term, outcome)| is_latency_limit(term) && !outcome.met);
+    let mut high: Vec<Term> = missed.into_iter().filter(|term| is_latency_limit(term)).cloned().collect();
+    high.extend(unmet().filter(|(_, outcome)| outcome.measured.is_none()).filter_map(slowest));
+    let missed_streams = high.iter().filter(|_| holds == Holds::Missed).map(|term| term.stream.clone()).collect();
+    high.extend(unmet().filter(|(_, outcome)| outcome.measured.is_some()).map(|(term, _)| term.clone()));
+    let mut seen = BTreeSet::new();
+    high.retain(|term| seen.insert(term.stream.clone()));
+    let notes = coverage::notes(whole, objective, &terms);
+    let (objective, time, hosts, explained) = (objective.text.clone(), Vec::new(), Vec::new(), Vec::new());
+    let conclusion = Conclusion { objective, holds, terms, reasons, time, hosts, cause: None, node: None, notes, explained };
+    Decision { conclusion, high, missed_streams }
 }
 
 fn is_latency_limit(term: &Term) -> bool {
@@ -113,9 +147,10 @@ fn without_rate(result: &RunResult, term: &Term) -> String {
 }
 
 /// A closed loop promises no rate, unless the objective names one.
-fn consumers_behind(result: &RunResult, objective: &Objective) -> Option<behind::Behind> {
+fn consumers_behind(result: &RunResult, stream: &str, objective: &Objective) -> Option<behind::Behind> {
     let has_throughput = objective.terms.iter().any(|term| matches!(term.figure, Figure::RecordsPerSecond | Figure::BytesPerSecond));
-    let is_timed = objective.terms.iter().any(|term| is_latency_limit(term) && term.figure.latency() == Some(Latency::E2e));
+    let is_timed =
+        objective.terms.iter().any(|term| term.covers(stream) && is_latency_limit(term) && term.figure.latency() == Some(Latency::E2e));
     behind::consumers(result, is_timed).filter(|_| has_throughput || !result.is_closed_loop())
 }
 
@@ -139,7 +174,7 @@ fn too_few(result: &RunResult, term: &Term) -> Option<String> {
     let needed = (SAMPLES_BEYOND / (1.0 - quantile)).round();
     // A tenth more, because the number of records varies a little.
     let seconds = (1.1 * needed / records as f64 * result.measured.seconds).ceil();
-    Some(format!("{} needs {needed} records, and the run has {records}. Use --duration {seconds} or a higher rate", term.figure))
+    Some(format!("{} needs {needed} records, and the run has {records}. Use --duration {seconds} or a higher rate", term.subject()))
 }
 
 /// The generator's lateness in nanoseconds, if the term might have held without it.
@@ -190,12 +225,12 @@ fn shortfalls(result: &RunResult, objective: &Objective) -> Vec<String> {
 }
 
 /// Why a shortfall may be the load generator's own.
-fn generator_fell_behind(result: &RunResult) -> Option<String> {
+fn generator_fell_behind(result: &RunResult, was_late: bool) -> Option<String> {
     if is_bound(&result.generator) {
         return Some("the rate was not kept, and a load thread was always busy. Raise generator.threads and producers.count".to_owned());
     }
     let behind_s = (1.0 - result.figure(Figure::Delivered).ok()?) * result.measured.seconds;
-    let late_us = result.generator.late_max_us.filter(|us| is_late(&result.verdict) && DELAYS_PER_RECORD * us / 1e6 >= behind_s)?;
+    let late_us = result.generator.late_max_us.filter(|us| was_late && DELAYS_PER_RECORD * us / 1e6 >= behind_s)?;
     Some(format!("the rate was not kept, and the load generator was late by up to {}. {ON_TIME}", show_time(late_us * 1e3)))
 }
 

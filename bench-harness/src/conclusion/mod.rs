@@ -7,6 +7,8 @@
 //! | `behind` | whether the consumers kept up |
 //! | `coverage` | the nodes, shards and disks that an answer says nothing about |
 //! | `nodes` | the nodes whose records made a latency, and the evidence against the way to them |
+//! | `streams` | the stream whose records or bursts made it |
+//! | `pool` | the answer of several runs together |
 //! | `asked` | the waits that the run's settings ask for |
 //! | `hosts` | the findings of the host check that bear on it |
 
@@ -17,12 +19,15 @@ mod decide;
 mod explain;
 mod hosts;
 mod nodes;
+mod pool;
+mod streams;
 
 pub(crate) use decide::{DELIVERED_MIN, backlog_slope, decide};
+pub(crate) use pool::Pool;
 
-use crate::objective::Objective;
+use crate::objective::{Figures, Objective, Term};
 use crate::result::RunResult;
-use crate::result::conclusion::Conclusion;
+use crate::result::conclusion::{Conclusion, Explained};
 use crate::stages::sampled::{Sampled, Unsampled};
 
 /// Judges a run and explains a missed latency. For that it checks this host, if older nodes run here.
@@ -30,12 +35,25 @@ pub(crate) fn conclude(result: &RunResult, objective: &Objective, sampled: &Resu
     let decision = decide(result, objective);
     let mut conclusion = decision.conclusion;
     conclusion.notes.extend(sampled.iter().flat_map(|sampled| coverage::of_samples(result, sampled)));
-    if let Some(figure) = decision.missed_latency {
-        let explanation = explain::explain(result, figure, sampled);
-        (conclusion.time, conclusion.cause, conclusion.node) = (explanation.sentences, Some(explanation.cause), explanation.node);
-        if let Ok(sampled) = sampled {
-            conclusion.hosts = hosts::sentences(sampled, explanation.groups, hosts::check);
-        }
+    let explained: Vec<Explained> = decision.high.iter().map(|term| explain_term(result, term, sampled)).collect();
+    explained.iter().filter(|one| decision.missed_streams.contains(&one.stream)).for_each(|one| conclusion.add(one));
+    Conclusion { explained, ..conclusion }
+}
+
+fn explain_term(result: &RunResult, term: &Term, sampled: &Result<Sampled, Unsampled>) -> Explained {
+    let (subject, whose) = streams::subject(result, term);
+    let explanation = explain::explain(subject, term.figure, sampled);
+    let mut time: Vec<String> = whose.into_iter().chain(streams::bursts(result, term)).chain(explanation.sentences).collect();
+    if let Some(first) = time.first_mut().filter(|_| !result.streams.is_empty()) {
+        *first = format!("{}: {first}", term.subject());
     }
-    conclusion
+    time.extend((sampled.is_ok() && result.streams.len() > 1).then(|| "The broker's figures are those of all streams.".to_owned()));
+    Explained {
+        stream: term.stream.clone(),
+        excess: result.part(term.stream.as_deref()).figure(term.figure).unwrap_or_default() / term.value,
+        time,
+        hosts: sampled.as_ref().map(|sampled| hosts::sentences(sampled, explanation.groups, hosts::check)).unwrap_or_default(),
+        cause: explanation.cause,
+        node: explanation.node,
+    }
 }

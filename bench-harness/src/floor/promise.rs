@@ -1,18 +1,23 @@
 //! Decides what a target's acknowledgement means, and the storing floor that means the same. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::adapter::Spec;
 use crate::error::BenchError;
 use crate::result::floor::{Promise, Route};
 use crate::result::{Metric, NEIGHBOUR_MB_PER_S, RunResult};
-use crate::scenario::{Acks, Scenario};
+use crate::scenario::{Acks, Scenario, Stream};
 
 /// Rates that differ by less than this share are the same, as those of a schedule are.
 const SAME_RATE: f64 = 0.02;
 
 /// What a target promises under a scenario: both if that is not known, and none for a floor.
 pub(crate) fn promises(target: &Spec, scenario: &Scenario) -> Vec<Promise> {
+    let all: BTreeSet<Promise> = scenario.streams.iter().flat_map(|stream| of_stream(target, stream)).collect();
+    all.into_iter().collect()
+}
+
+fn of_stream(target: &Spec, stream: &Stream) -> Vec<Promise> {
     let (settings, default) = match target {
         Spec::Floor | Spec::StoringFloor(_) => return Vec::new(),
         Spec::Coreline { settings, .. } => (&settings[..], Some(true)),
@@ -21,10 +26,10 @@ pub(crate) fn promises(target: &Spec, scenario: &Scenario) -> Vec<Promise> {
     };
     let value = |of_topic: &str, of_server: &str| {
         let of_server = settings.iter().rfind(|(key, _)| key == of_server).map(|(_, value)| value);
-        scenario.topic.config.get(of_topic).or(of_server).map(String::as_str)
+        stream.topic.config.get(of_topic).or(of_server).map(String::as_str)
     };
     let is_flushed = match value("durability.class", "log.durability.class") {
-        _ if scenario.producers.acks == Acks::None => Some(false),
+        _ if stream.producers.acks == Acks::None => Some(false),
         _ if value("flush.messages", "log.flush.interval.messages") == Some("1") => Some(true),
         // Kafka has no such setting.
         Some(class) if !matches!(target, Spec::Kafka { .. }) => Some(class.eq_ignore_ascii_case("durable")),

@@ -26,6 +26,9 @@ pub struct Figure {
     /// Its 95 % interval, if the result has one.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub interval: Option<(f64, f64)>,
+    /// The pairs behind that interval.
+    #[serde(skip)]
+    pub pairs: usize,
 }
 
 /// The test that found a change.
@@ -134,7 +137,7 @@ mod tests {
     use super::*;
 
     fn plain(values: &[f64]) -> Vec<Figure> {
-        values.iter().map(|value| Figure { value: *value, interval: None }).collect()
+        values.iter().map(|value| Figure { value: *value, interval: None, pairs: 0 }).collect()
     }
 
     /// 100 and a few percent of noise, from a fixed seed.
@@ -144,7 +147,7 @@ mod tests {
 
     #[test]
     fn intervals_that_lie_apart_are_a_move_and_those_that_touch_are_none() {
-        let with = |value: f64, low: f64, high: f64| Figure { value, interval: Some((low, high)) };
+        let with = |value: f64, low: f64, high: f64| Figure { value, interval: Some((low, high)), pairs: 10 };
         let series = [with(1.0, 0.9, 1.1), with(1.05, 0.95, 1.15), with(1.4, 1.3, 1.5), with(1.35, 1.2, 1.5), with(0.7, 0.6, 0.8)];
         let found = changes(&series);
         assert_eq!(found.iter().map(|c| (c.at, c.by)).collect::<Vec<_>>(), [(2, By::Intervals), (4, By::Intervals)]);

@@ -5,6 +5,7 @@
 //! the rate. Invalid and interrupted results are listed but not compared.
 
 mod change;
+mod gate;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,6 +22,7 @@ use crate::result::comparison::{CompareResult, Side};
 use crate::result::figures::comparable;
 use crate::result::search::{SloResult, Sure};
 use crate::result::{RunResult, SCHEMA};
+use crate::stats::gate::Gate;
 use crate::stats::{self, Better};
 
 /// Largest result in bytes that is read.
@@ -50,6 +52,9 @@ pub struct Series {
     pub results: Vec<Found>,
     /// Their figures.
     pub figures: Vec<Line>,
+    /// The outcome of `--fail-if-worse` for the newest result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate: Option<Gate>,
 }
 
 /// One result.
@@ -76,6 +81,13 @@ pub struct Line {
     pub values: Vec<Option<Figure>>,
     /// Its changes; the indices are those of the results.
     pub changes: Vec<Change>,
+}
+
+impl Line {
+    /// Whether it has the values of A or of B in a comparison, and not their ratio.
+    pub(crate) fn is_of_one_side(&self) -> bool {
+        self.figure.ends_with(", A") || self.figure.ends_with(", B")
+    }
 }
 
 /// A result from a file.
@@ -194,16 +206,19 @@ fn of_compare(file: String, result: &CompareResult) -> Read {
         cpu(&result.host)
     );
     let mut figures = Vec::new();
-    let finite = |ratio: stats::Ratio| Figure { value: ratio.point, interval: ratio.high.is_finite().then_some((ratio.low, ratio.high)) };
+    let finite = |ratio: stats::Ratio| Figure {
+        value: ratio.point,
+        interval: ratio.high.is_finite().then_some((ratio.low, ratio.high)),
+        pairs: ratio.pairs,
+    };
     for row in &result.rows {
-        let at = row.level.map_or(String::new(), |percent| format!("{percent} %: "));
-        figures.extend(row.ratio.map(|ratio| (format!("{at}{}, B/A", row.figure), row.better, finite(ratio))));
+        figures.extend(row.ratio.map(|ratio| (format!("{}, B/A", row.label()), row.better, finite(ratio))));
         for side in [Side::A, Side::B] {
             let blocks = result.blocks.iter().filter(|m| m.block.side == side && !m.block.noise && m.block.level == row.level);
             // The ratio to 1 gives the geometric mean with its interval.
             let values: Vec<(f64, f64)> = blocks.filter_map(|m| Some((1.0, *m.figures.get(&row.figure)?))).collect();
             let mean = stats::ratio(&values, result.seed);
-            figures.extend(mean.map(|mean| (format!("{at}{}, {side}", row.figure), row.better, finite(mean))));
+            figures.extend(mean.map(|mean| (format!("{}, {side}", row.label()), row.better, finite(mean))));
         }
     }
     let started_unix_ms = result.blocks.iter().map(|m| m.started_unix_ms).min().unwrap_or(0);
@@ -215,7 +230,8 @@ fn of_compare(file: String, result: &CompareResult) -> Read {
 fn of_run(file: String, result: &RunResult) -> Read {
     let host = result.host.as_ref().map_or(String::new(), cpu);
     let of = format!("run {}{}: {}{host}", result.scenario, changed(&result.overrides), result.target.name);
-    let figures = comparable(result).into_iter().map(|f| (f.label(), f.better, Figure { value: f.value, interval: None })).collect();
+    let figures =
+        comparable(result).into_iter().map(|f| (f.label(), f.better, Figure { value: f.value, interval: None, pairs: 0 })).collect();
     let valid = result.verdict.valid && !result.interrupted;
     let sha256 = result.target.sha256.iter().cloned().collect();
     Read { of, found: Found { file, started_unix_ms: result.started_unix_ms, valid, sha256 }, figures }
@@ -224,7 +240,7 @@ fn of_run(file: String, result: &RunResult) -> Read {
 fn of_slo(file: String, result: &SloResult) -> Result<Read, String> {
     let started_unix_ms = result.started_unix_ms.ok_or("a search of an older version without a start time")?;
     let of = format!("slo {}{}: {}, {}{}", result.scenario, changed(&result.overrides), result.target, result.objective, cpu(&result.host));
-    let rate = result.answer.rate.map(|value| ("rate records/s".to_string(), Better::Higher, Figure { value, interval: None }));
+    let rate = result.answer.rate.map(|value| ("rate records/s".to_string(), Better::Higher, Figure { value, interval: None, pairs: 0 }));
     let valid = !result.interrupted && matches!(result.answer.sure, Sure::Confirmed | Sure::LowerBound);
     let sha256 = result.target_sha256.iter().cloned().collect();
     Ok(Read { of, found: Found { file, started_unix_ms, valid, sha256 }, figures: rate.into_iter().collect() })
@@ -255,7 +271,7 @@ fn series(mut all: Vec<Read>) -> Vec<Series> {
             Line { figure: figure.to_string(), better, values, changes }
         };
         let figures = names.into_iter().map(line).collect();
-        out.push(Series { of: group[0].of.clone(), results: group.iter().map(|read| read.found.clone()).collect(), figures });
+        out.push(Series { of: group[0].of.clone(), results: group.iter().map(|read| read.found.clone()).collect(), figures, gate: None });
     }
     out
 }
@@ -266,7 +282,7 @@ mod tests {
 
     fn read_of(of: &str, day: i64, valid: bool, value: f64, half: f64) -> Read {
         let found = Found { file: format!("{day}.json"), started_unix_ms: day * 86_400_000, valid, sha256: Vec::new() };
-        let figure = Figure { value, interval: Some((value - half, value + half)) };
+        let figure = Figure { value, interval: Some((value - half, value + half)), pairs: 10 };
         Read { of: of.into(), found, figures: vec![("p99 us".into(), Better::Lower, figure)] }
     }
 
@@ -284,6 +300,21 @@ mod tests {
         let line = &found[0].figures[0];
         assert_eq!(line.values.iter().flatten().map(|f| f.value).collect::<Vec<_>>(), [10.0, 10.5, 500.0, 20.0]);
         assert_eq!(line.changes.iter().map(|c| c.at).collect::<Vec<_>>(), [3], "past the invalid one: {:?}", line.changes);
+    }
+
+    #[test]
+    fn the_gate_judges_the_newest_result_against_the_valid_ones_since_the_last_change() {
+        use crate::stats::gate::Outcome;
+        let outcome = |results: &[(bool, f64)]| {
+            let all = (1..).zip(results).map(|(day, (valid, value))| read_of("x", day, *valid, *value, 0.2)).collect();
+            let mut history = History { series: series(all), ..History::default() };
+            history.gate(0.1, Some("p99"));
+            history.series[0].gate.as_ref().map(|gate| gate.outcome)
+        };
+        assert_eq!(outcome(&[(true, 10.0), (false, 13.0), (true, 13.0)]), Some(Outcome::Worse));
+        assert_eq!(outcome(&[(true, 10.0), (true, 13.0), (true, 13.1)]), Some(Outcome::NotWorse));
+        assert_eq!(outcome(&[(true, 10.0), (true, 11.0)]), Some(Outcome::CannotTell));
+        assert_eq!([outcome(&[(true, 10.0), (false, 10.0)]), outcome(&[(true, 10.0)])], [Some(Outcome::CannotTell); 2]);
     }
 
     #[test]

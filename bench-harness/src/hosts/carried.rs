@@ -115,7 +115,7 @@ impl Payload {
     /// `None` if a host can generate the values.
     pub(super) fn of(scenario: &Scenario) -> Option<Payload> {
         scenario.settings.get("producers.payload_file").filter(|path| !path.is_empty())?;
-        Some(Payload(scenario.producers.pool.as_ref()?.values().map(|value| STANDARD.encode(value)).collect()))
+        Some(Payload(scenario.stream().producers.pool.as_ref()?.values().map(|value| STANDARD.encode(value)).collect()))
     }
 
     pub(super) fn into_pool(self) -> Result<Arc<ValuePool>, BenchError> {
@@ -143,7 +143,7 @@ mod tests {
         std::fs::write(dir.path().join("b"), "b".repeat(77)).unwrap();
         let set = vec![format!("producers.payload_file={}", dir.path().display())];
         let whole = scenario::load("latency", &Overrides { set, ..Overrides::default() }).unwrap();
-        assert_eq!(Payload::of(&whole).unwrap().into_pool().ok(), whole.producers.pool);
+        assert_eq!(Payload::of(&whole).unwrap().into_pool().ok(), whole.stream().producers.pool);
         assert_eq!(Payload::of(&scenario::load("latency", &Overrides::default()).unwrap()), None);
     }
 

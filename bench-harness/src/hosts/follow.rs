@@ -110,7 +110,7 @@ impl Job {
     fn run(&self, task: Task, payload: Option<Payload>) -> Result<Done, BenchError> {
         let mut scenario = scenario::of_text(&task.name, &task.text, task.changes)?;
         if let Some(payload) = payload {
-            scenario.producers.pool = Some(payload.into_pool()?);
+            scenario.stream_mut().producers.pool = Some(payload.into_pool()?);
         }
         cpus::check(&scenario.generator.cpus).map_err(|error| BenchError::host("generator.cpus", error))?;
         let (protection, _files) = task.secrets.as_ref().map(Secrets::unpack).transpose()?.unzip();

@@ -170,7 +170,7 @@ impl<'a> Links<'a> {
             if let Some(payload) = &payload {
                 line.mouth.say_encoded(Arc::clone(payload));
                 // This key takes the place of the file, which the host does not have.
-                changes.push(format!("producers.value_bytes={}", job.scenario.producers.value_bytes));
+                changes.push(format!("producers.value_bytes={}", job.scenario.stream().producers.value_bytes));
             }
             line.mouth.say(&Order::Task(Box::new(Task {
                 name: job.scenario.name.clone(),

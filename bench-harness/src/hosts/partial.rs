@@ -37,14 +37,14 @@ fn is_surely_missed(present: &RunResult, scenario: &Scenario, objective: &Object
         return true;
     }
     let planned = planned_records(scenario);
-    let terms = objective.terms.iter().filter(|term| has_best_case(term, planned.is_some())).copied().collect();
+    let terms = objective.terms.iter().filter(|term| has_best_case(term, planned.is_some())).cloned().collect();
     let best = best_case(present, scenario, planned.unwrap_or(0));
     decide(&best, &Objective { text: objective.text.clone(), terms }).conclusion.holds == Holds::Missed
 }
 
 /// The records of the whole measured phase, if the scenario says how many they are.
 fn planned_records(scenario: &Scenario) -> Option<u64> {
-    let rate = scenario.load.rate.filter(|_| scenario.load.shape == Shape::Constant && scenario.backlog.is_none())?;
+    let rate = scenario.stream().load.rate.filter(|_| scenario.stream().load.shape == Shape::Constant && scenario.backlog.is_none())?;
     Some((rate * f64::from(scenario.duration_s)).ceil() as u64)
 }
 
@@ -64,7 +64,7 @@ fn has_best_case(term: &Term, is_planned: bool) -> bool {
 fn best_case(present: &RunResult, scenario: &Scenario, planned: u64) -> RunResult {
     let mut measured = present.measured.clone();
     // Each set of consumers times each record.
-    let timed_sets: u64 = scenario.consumers.iter().filter(|set| set.latency).map(|set| u64::from(set.copies)).sum();
+    let timed_sets: u64 = scenario.stream().consumers.iter().filter(|set| set.latency).map(|set| u64::from(set.copies)).sum();
     for (metric, latency) in &mut measured.latency {
         let samples = if matches!(metric, Metric::E2eResponse | Metric::E2eService) { planned * timed_sets } else { planned };
         let mut instant = Recorder::default();

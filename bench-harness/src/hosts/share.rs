@@ -25,6 +25,7 @@ pub(super) struct Share {
 pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
     let why = match () {
         () if scenario.restart.is_some() || scenario.start_up.is_some() || scenario.pauses.is_some() => "starts and stops the server",
+        () if scenario.has_named_streams() => "has streams",
         () if scenario.tool.is_some() => "runs a stock client",
         () if scenario.is_bulk => "watches the server's disk",
         () => return Ok(()),
@@ -55,7 +56,7 @@ pub(super) fn growth(scenario: &Scenario, shares: &[Share]) -> Option<String> {
 
 /// Whether every host writes to and reads the same existing topics.
 pub(super) fn has_common_topics(scenario: &Scenario, hosts: u32) -> bool {
-    !scenario.topic.existing.is_empty() && scenario.topic.count < hosts
+    !scenario.stream().topic.existing.is_empty() && scenario.stream().topic.count < hosts
 }
 
 struct Dealer<'a> {
@@ -66,7 +67,7 @@ struct Dealer<'a> {
 
 impl Dealer<'_> {
     fn share(&self) -> Share {
-        let all_topics = self.scenario.topic.count;
+        let all_topics = self.scenario.stream().topic.count;
         let topics = if self.deals_topics() { self.deal(all_topics) } else { all_topics };
         let part = if self.deals_topics() { f64::from(topics) / f64::from(all_topics) } else { 1.0 / f64::from(self.hosts) };
         let mut share = Share { part, ..Share::default() };
@@ -77,7 +78,7 @@ impl Dealer<'_> {
     }
 
     fn deals_topics(&self) -> bool {
-        self.scenario.topic.count >= self.hosts
+        self.scenario.stream().topic.count >= self.hosts
     }
 
     fn deal(&self, count: u32) -> u32 {
@@ -90,7 +91,7 @@ impl Dealer<'_> {
     }
 
     fn add_topics(&self, share: &mut Share, topics: u32) {
-        let topic = &self.scenario.topic;
+        let topic = &self.scenario.stream().topic;
         if topic.existing.is_empty() {
             let partitions = if self.deals_topics() { topic.partitions } else { self.deal(topic.partitions).max(1) };
             share.set("topic.count", topics);
@@ -104,12 +105,12 @@ impl Dealer<'_> {
 
     fn add_clients(&self, share: &mut Share, topics: u32) {
         let times = |per_topic: bool| if per_topic { u64::from(topics) } else { 1 };
-        let producers = &self.scenario.producers;
-        let written = if producers.per_topic { producers.count / self.scenario.topic.count } else { producers.count };
+        let producers = &self.scenario.stream().producers;
+        let written = if producers.per_topic { producers.count / self.scenario.stream().topic.count } else { producers.count };
         let count = self.deal_clients(written, producers.per_topic);
         share.set("producers.count", count);
         share.producers = u64::from(count) * times(producers.per_topic);
-        for set in &self.scenario.consumers {
+        for set in &self.scenario.stream().consumers {
             // A group with churn needs a member that stays while another is away.
             let members = self.deal_clients(set.members, set.per_topic).max(if set.churn_ms > 0 { set.members.min(2) } else { 1 });
             share.set(&format!("consumers.{}.members", set.name), members);
@@ -121,10 +122,12 @@ impl Dealer<'_> {
     fn add_amounts(&self, share: &mut Share) {
         let scenario = self.scenario;
         let part = share.part;
-        if let Some(rate) = scenario.load.rate {
+        // The rates have this factor already.
+        share.set("scale", 1);
+        if let Some(rate) = scenario.stream().load.rate {
             share.set("load.rate", (rate * part).max(RATE_MIN));
         }
-        if let Shape::Replay { rates, .. } = &scenario.load.shape {
+        if let Shape::Replay { rates, .. } = &scenario.stream().load.shape {
             share.set("load.rates", format!("{:?}", rates.iter().map(|rate| rate * part).collect::<Vec<_>>()));
         }
         if let Some(preload) = scenario.preload {
@@ -168,16 +171,18 @@ mod tests {
     fn the_shares_of_every_scenario_add_up_to_its_rate() {
         for name in scenario::names().filter(|name| check(&scenario::load(name, &Overrides::default()).unwrap()).is_ok()) {
             let (whole, parts) = dealt(name, &[], 7);
-            let rate: Option<f64> = parts.iter().map(|part| part.load.rate).sum();
-            assert_eq!(rate.map(f64::round), whole.load.rate, "{name}");
+            let rate: Option<f64> = parts.iter().map(|part| part.stream().load.rate).sum();
+            assert_eq!(rate.map(f64::round), whole.stream().load.rate, "{name}");
             let beside: Option<f64> = parts.iter().map(|part| Some(part.neighbour?.rate)).sum();
             assert_eq!(beside.map(f64::round), whole.neighbour.map(|neighbour| neighbour.rate.round()), "{name}");
             assert_eq!(parts.iter().map(|part| part.background.connections).sum::<u32>(), whole.background.connections, "{name}");
             assert_eq!(
-                parts.iter().map(|part| part.producers.count).sum::<u32>(),
-                whole.producers.count.max(7 * whole.producers.count.min(1))
+                parts.iter().map(|part| part.stream().producers.count).sum::<u32>(),
+                whole.stream().producers.count.max(7 * whole.stream().producers.count.min(1))
             );
-            if let (Shape::Replay { rates, .. }, Shape::Replay { rates: own, .. }) = (&whole.load.shape, &parts[0].load.shape) {
+            if let (Shape::Replay { rates, .. }, Shape::Replay { rates: own, .. }) =
+                (&whole.stream().load.shape, &parts[0].stream().load.shape)
+            {
                 assert_eq!((own[0] * 7.0).round(), rates[0]);
             }
         }
@@ -187,17 +192,19 @@ mod tests {
     fn topics_take_their_clients_and_their_rate_along() {
         let set = ["topic.count=5", "producers.per_topic=true", "producers.count=2", "load.rate=1000", "backlog.bytes=5000"];
         let (whole, parts) = dealt("end-to-end", &set, 2);
-        let seen = |part: &Scenario| (part.topic.count, part.producers.count, part.load.rate, part.backlog.map(|backlog| backlog.bytes));
+        let seen = |part: &Scenario| {
+            (part.stream().topic.count, part.stream().producers.count, part.stream().load.rate, part.backlog.map(|backlog| backlog.bytes))
+        };
         assert_eq!(parts.iter().map(seen).collect::<Vec<_>>(), [(3, 6, Some(600.0), Some(3_000)), (2, 4, Some(400.0), Some(2_000))]);
         assert_eq!(growth(&whole, &shares(&whole, 2)).as_deref(), Some("2 consumers"));
         let (_, parts) = dealt("end-to-end", &["topic.existing=a,b,c"], 2);
-        assert_eq!(parts.iter().map(|part| part.topic.existing.join("")).collect::<Vec<_>>(), ["ac", "b"]);
+        assert_eq!(parts.iter().map(|part| part.stream().topic.existing.join("")).collect::<Vec<_>>(), ["ac", "b"]);
     }
 
     #[test]
     fn a_single_topic_is_dealt_by_partitions_and_a_small_scenario_says_how_it_grows() {
         let (whole, parts) = dealt("throughput", &[], 3);
-        assert_eq!(parts.iter().map(|part| part.topic.partitions).collect::<Vec<_>>(), [3, 3, 2]);
+        assert_eq!(parts.iter().map(|part| part.stream().topic.partitions).collect::<Vec<_>>(), [3, 3, 2]);
         assert_eq!(growth(&whole, &shares(&whole, 1)), None);
         let (whole, _) = dealt("end-to-end", &[], 3);
         assert_eq!(growth(&whole, &shares(&whole, 3)).as_deref(), Some("3 partitions, 3 producers and 3 consumers"));

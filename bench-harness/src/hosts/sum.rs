@@ -43,11 +43,12 @@ pub(super) fn sum(scenario: &Scenario, shares: &[Share], members: Vec<Member>, o
         parts.push(Part { name, result: done.result });
     }
     let partitions = parts.first().and_then(|part| part.result.settings.get("topic.partitions")?.parse().ok());
-    let scenario = &partitions.filter(|_| scenario.topic.may_spread).map_or_else(|| scenario.clone(), |count| scenario.spread_over(count));
+    let scenario =
+        &partitions.filter(|_| scenario.stream().topic.may_spread).map_or_else(|| scenario.clone(), |count| scenario.spread_over(count));
     let mut result = add_up(scenario, &parts);
     result.verdict.notes.extend(scenario.notes.iter().cloned());
     result.title = title(scenario, shares);
-    if share::has_common_topics(scenario, shares.len() as u32) && !scenario.consumers.is_empty() {
+    if share::has_common_topics(scenario, shares.len() as u32) && !scenario.stream().consumers.is_empty() {
         let times = shares.len();
         result.verdict.notes.push(format!("each host also reads the records of the others, so the cluster serves {times} times the reads"));
     }

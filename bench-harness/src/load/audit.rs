@@ -60,6 +60,6 @@ impl ReaderSet {
 }
 
 fn loss(plan: &Plan, strand: usize, (first, end): Range) -> Loss {
-    let producer = strand as u32 / plan.scenario.partitions_per_producer();
+    let producer = strand as u32 / plan.stream.partitions_per_producer();
     Loss { partition: plan.partition_of(strand as u32), producer: Some(producer), first, records: end - first }
 }

@@ -8,13 +8,15 @@
 //! | `reader`, `records`, `group`, `share` | readers: fetch loop; check of records; group membership; share groups |
 //! | `group_heartbeat`, `isolation` | the new consumer protocol; what a reader of committed records skips |
 //! | `link`, `idle` | reconnecting connections; idle connections |
-//! | `schedule`, `pacing` | when each record is due; how exactly this host can keep a schedule |
+//! | `compressible` | values that compress as much as a scenario says |
+//! | `schedule`, `rounds`, `pacing` | when each record is due; which are due together; how exactly this host can keep a schedule |
 //! | `payload`, `delivery` | the header of every value; the check for lost, duplicate and reordered records |
 //! | `audit` | the losses of a load that never ends |
 //! | `cells`, `shared` | measurements of a thread; shared state |
 
 mod audit;
 pub mod cells;
+mod compressible;
 pub mod delivery;
 pub mod group;
 mod group_heartbeat;
@@ -30,6 +32,7 @@ mod producer_answer;
 mod producer_request;
 pub mod reader;
 mod records;
+mod rounds;
 pub mod schedule;
 mod share;
 pub mod shared;

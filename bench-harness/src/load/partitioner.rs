@@ -3,6 +3,7 @@
 use std::ops::{Index, IndexMut, Range};
 
 use super::producer::{Producer, Strand};
+use super::schedule::Pacer;
 use super::shared::Context;
 use crate::client::topology::PartitionNumber;
 use crate::scenario::{Partitioner, Producers};
@@ -87,14 +88,22 @@ impl Producer {
     pub(super) fn stick(&mut self, intended_ns: u64, bytes: u64, is_full: bool, c: &Context<'_>) {
         let since_ns = if self.stuck.bytes == 0 { intended_ns } else { self.stuck.since_ns };
         self.stuck = Stuck { since_ns, bytes: self.stuck.bytes + bytes };
-        if is_full && c.plan.scenario.producers.partitioner == Partitioner::Sticky {
+        if is_full && c.plan.stream.producers.partitioner == Partitioner::Sticky {
             self.next_turn(c);
             self.stuck = Stuck::default();
         }
     }
 
     pub(super) fn choose(&mut self, intended_ns: u64, c: &Context<'_>) -> Destination {
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
+        let each = c.topology.partitions;
+        if let Some((batches, point)) = p.batches.as_ref().zip(self.taken.as_ref().and_then(Pacer::destination)) {
+            let place = point * f64::from(self.strands.all.len() as u32 / each);
+            let topic = self.strands.first / each + place as u32;
+            let partitions = c.topology.partitions_of(topic as usize);
+            let partition = batches.partition_at(place.fract(), each) % partitions;
+            return Destination { partition: topic * each + partition, key: (p.key_bytes > 0).then(|| self.draw_key(partition, c)) };
+        }
         match p.partitioner {
             Partitioner::Sticky if c.topology.exists(self.turn) && !self.stuck.is_over(p, intended_ns) => {
                 Destination { partition: self.turn, key: None }
@@ -105,19 +114,22 @@ impl Producer {
                 Destination { partition: self.turn, key: None }
             }
             Partitioner::Keyed => {
-                // xorshift64: the same records in every run.
-                self.random ^= self.random << 13;
-                self.random ^= self.random >> 7;
-                self.random ^= self.random << 17;
-                self.keys_drawn += 1;
-                let key = c.plan.keys.draw(p.key_distribution, self.keys_drawn, self.random);
-                let each = c.topology.partitions;
+                let key = self.draw_key(0, c);
                 // The highest bits choose a skewed key, and the lowest a uniform one.
-                let topic = if p.per_topic { self.strands.first / each } else { (self.random >> 16) as u32 % c.plan.scenario.topic.count };
+                let topic = if p.per_topic { self.strands.first / each } else { (self.random >> 16) as u32 % c.plan.stream.topic.count };
                 let partition = topic * each + c.plan.keys.partition(key, c.topology.partitions_of(topic as usize));
                 Destination { partition, key: Some(key) }
             }
         }
+    }
+
+    fn draw_key(&mut self, partition: u32, c: &Context<'_>) -> u32 {
+        // xorshift64: the same records in every run.
+        self.random ^= self.random << 13;
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+        self.keys_drawn += 1;
+        c.plan.keys.draw_for(partition, c.plan.stream.producers.key_distribution, self.keys_drawn, self.random)
     }
 
     /// Whether the node of a lane leads one of its partitions.

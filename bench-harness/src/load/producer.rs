@@ -5,14 +5,16 @@
 //! that an idempotent producer keeps the order of each partition.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use coreline_wire::ErrorCode;
 
 use super::link::Link;
-use super::partitioner::{Strands, Stuck};
+use super::partitioner::{Destination, Strands, Stuck};
 use super::producer_answer;
-use super::shared::Context;
+use super::rounds::{Ends, Rounds};
+use super::shared::{Context, Plan};
 use super::template::{Extent, Intended};
 use super::transaction::{Share, Transaction};
 use crate::client::request::kind_of;
@@ -20,7 +22,7 @@ use crate::client::topology::PartitionNumber;
 use crate::load::delivery::Sent;
 use crate::load::schedule::{NEVER, Pacer};
 use crate::result::Metric;
-use crate::scenario::{Acks, Partitioner, Producers};
+use crate::scenario::{Acks, Partitioner};
 
 /// Largest request with several batches, bytes, like `max.request.size`.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -108,27 +110,26 @@ pub(super) struct InFlight {
 }
 
 impl Producer {
-    /// Producer `index` with its first token; one token per broker.
-    pub fn new(index: u32, load: &crate::scenario::Load, p: &Producers, partitions: u32, records_max: u64, id: (i64, i16)) -> Producer {
+    /// The plan's producer of this index, without connections.
+    pub fn new(index: u32, plan: &Plan, id: (i64, i16)) -> Producer {
+        let (p, partitions, first) = (&plan.stream.producers, plan.stream.partitions_per_producer(), plan.first_partition(index));
+        let pacer = Pacer::new(&plan.stream.load, index, p.count).map(|pacer| match &p.batches {
+            Some(batches) => pacer.in_rounds(Rounds::new(Arc::clone(batches), u64::from(plan.number) << 20 | u64::from(index))),
+            None => pacer,
+        });
         Producer {
             index,
-            noticed: Pacer::new(load, index, p.count),
-            taken: Pacer::new(load, index, p.count),
-            records_left: records_max,
-            strands: Strands { first: 0, first_number: index * partitions, all: (0..partitions).map(|_| Strand::default()).collect() },
+            noticed: pacer.clone(),
+            taken: pacer,
+            records_left: plan.records_max,
+            strands: Strands { first, first_number: index * partitions, all: (0..partitions).map(|_| Strand::default()).collect() },
             // Producers begin on different partitions, spread over all of them; otherwise they would all use the same one at a time.
-            turn: (u64::from(index) * u64::from(partitions.max(1)) / u64::from(p.count.max(1))) as u32,
+            turn: first + (u64::from(index) * u64::from(partitions.max(1)) / u64::from(p.count.max(1))) as u32,
             random: 0x2545_f491_4f6c_dd1d ^ (u64::from(index) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
             keys_drawn: u64::from(index) * u64::from(p.keys) / u64::from(p.count.max(1)),
             id,
             ..Producer::default()
         }
-    }
-
-    /// Lets its partitions begin at this one.
-    pub(super) fn begin_at(&mut self, first: PartitionNumber) {
-        self.strands.first = first;
-        self.turn += first;
     }
 
     /// Gives it a connection per broker.
@@ -148,7 +149,7 @@ impl Producer {
         self.take_due(end, c);
         self.closing = self.records_left == 0 || c.now >= end;
         if let Some(transaction) = &mut self.transaction {
-            transaction.close_if_due(c.now, self.closing);
+            transaction.close_if(self.closing || transaction.is_overdue(c.now));
         }
         for lane in 0..self.lanes.len() {
             let link = &mut self.lanes[lane].link;
@@ -179,23 +180,24 @@ impl Producer {
                 c.cells.counts.scheduled += 1;
             }
         }
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
         let record = u64::from(p.value_bytes + p.key_bytes);
         while let Some(at) = self.taken.as_ref().map(Pacer::peek).filter(|at| *at <= due) {
             if (self.buffered + 1) * record > p.buffer_bytes || self.room() == 0 {
                 return;
             }
-            if let Some(taken) = &mut self.taken {
-                taken.advance();
+            let place = self.choose(start + at, c);
+            let ends = self.taken.as_mut().map_or(Ends::Nothing, Pacer::advance);
+            self.append(start + at, place, ends, c);
+            if let Some(transaction) = &mut self.transaction {
+                transaction.close_if(ends == Ends::Transaction);
             }
-            self.append(start + at, c);
         }
     }
 
     /// Adds one record to the batch of its partition.
-    fn append(&mut self, intended_ns: u64, c: &mut Context<'_>) {
-        let p = &c.plan.scenario.producers;
-        let place = self.choose(intended_ns, c);
+    fn append(&mut self, intended_ns: u64, place: Destination, ends: Ends, c: &mut Context<'_>) {
+        let p = &c.plan.stream.producers;
         let partition = place.partition;
         self.records_left -= 1;
         self.buffered += 1;
@@ -214,7 +216,8 @@ impl Producer {
         let before = batch.extent.payload_bytes;
         c.template.grow(&mut batch.extent, number, batch.first, 1);
         let Extent { payload_bytes, is_full, .. } = batch.extent;
-        if is_full {
+        // While a client waits for answers its batches grow, so a slower server gets fewer and larger ones.
+        if is_full || ends >= Ends::Batch && p.linger_ms == 0.0 && !self.lanes[lane].blocked {
             self.lanes[lane].ready.extend(strand.building.take());
         }
         self.stick(intended_ns, payload_bytes - before, is_full, c);
@@ -222,7 +225,7 @@ impl Producer {
 
     /// Sends through one lane until it is blocked or empty.
     fn send_lane(&mut self, lane: usize, c: &mut Context<'_>) {
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
         loop {
             let l = &mut self.lanes[lane];
             let room = l.link.can_write() && l.in_flight.len() < p.in_flight as usize;
@@ -279,7 +282,7 @@ impl Producer {
 
     /// Without a rate: creates a full batch of records, due now, for partitions of this lane.
     fn take_at_will(&mut self, lane: usize, c: &mut Context<'_>) {
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
         if p.partitioner != Partitioner::Sticky {
             // Records for the other lanes would pile up without end if this one never got any.
             let is_buffer_full = self.buffered * u64::from(p.value_bytes + p.key_bytes) >= p.buffer_bytes;
@@ -287,7 +290,10 @@ impl Producer {
                 return;
             }
             let count = (c.template.records_max() as u64).min(self.room());
-            (0..count).for_each(|_| self.append(c.now, c));
+            for _ in 0..count {
+                let place = self.choose(c.now, c);
+                self.append(c.now, place, Ends::Nothing, c);
+            }
             c.cells.counts.scheduled += count;
             self.seal_expired(lane, c);
             return;
@@ -351,7 +357,7 @@ impl Producer {
                     }
                     batch.attempts += 1;
                 }
-                if c.plan.scenario.producers.acks == Acks::None {
+                if c.plan.stream.producers.acks == Acks::None {
                     c.shared.sent_unasked.fetch_add(batches.iter().map(|batch| batch.extent.records).sum(), Ordering::Relaxed);
                     self.acked(&mut batches, None, c);
                     self.lists.push(batches);
@@ -408,7 +414,7 @@ impl Producer {
 
     /// Queues a batch to be sent again, or gives it up.
     pub(super) fn again(&mut self, lane: usize, batch: Batch, c: &mut Context<'_>) {
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
         let expired = c.now.saturating_sub(batch.opened_ns) > u64::from(p.delivery_timeout_ms) * 1_000_000;
         if !p.retries || expired {
             self.needs_id |= p.idempotent;
@@ -429,7 +435,7 @@ impl Producer {
 
     /// Checks the timeouts of requests and batches. Called a few times per second.
     pub(crate) fn check_timeouts(&mut self, c: &mut Context<'_>) {
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
         let timeout = u64::from(p.request_timeout_ms) * 1_000_000;
         self.check_coordinator_timeout(timeout, c);
         for lane in 0..self.lanes.len() {
@@ -499,7 +505,7 @@ impl Producer {
         let deadline = free.filter_map(|l| l.order.front().map(|o| o.2)).min().unwrap_or(NEVER);
         let next = match &self.taken {
             Some(taken) if self.lanes.iter().any(|l| !l.blocked) && !self.closing => {
-                let p = &c.plan.scenario.producers;
+                let p = &c.plan.stream.producers;
                 // Any record may bring a new partition into a transaction, or close it.
                 let linger = if self.transaction.is_some() { 0 } else { (p.linger_ms * 1e6) as u64 };
                 let building = self.strands[self.turn].building.as_ref().filter(|_| p.partitioner == Partitioner::Sticky);

@@ -94,7 +94,7 @@ impl Producer {
 
     /// Gives up the batches that could not be sent within the delivery timeout.
     pub(super) fn give_up_unsent(&mut self, lane: usize, c: &mut Context<'_>) {
-        let timeout_ns = u64::from(c.plan.scenario.producers.delivery_timeout_ms) * 1_000_000;
+        let timeout_ns = u64::from(c.plan.stream.producers.delivery_timeout_ms) * 1_000_000;
         self.seal_expired(lane, c);
         while let Some(batch) = self.lanes[lane].ready.pop_front_if(|batch| c.now > batch.opened_ns + timeout_ns) {
             self.failed(batch, c);
@@ -158,7 +158,7 @@ fn on_error(producer: &mut Producer, lane: usize, batch: Batch, code: ErrorCode,
         code if code.is_retriable() => producer.again(lane, batch, c),
         _ => {
             // The server does not know these sequence numbers: continue with a new producer id.
-            producer.needs_id |= c.plan.scenario.producers.idempotent;
+            producer.needs_id |= c.plan.stream.producers.idempotent;
             producer.failed(batch, c);
         }
     }

@@ -13,7 +13,7 @@ use crate::result::Metric;
 impl Producer {
     /// Writes the request to the socket and returns its correlation id.
     pub(super) fn write(&mut self, lane: usize, batches: &mut [Batch], c: &mut Context<'_>) -> io::Result<i32> {
-        let p = &c.plan.scenario.producers;
+        let p = &c.plan.stream.producers;
         let version = c.produce_version();
         let Some(connection) = self.lanes[lane].link.ready() else { return Err(io::ErrorKind::NotConnected.into()) };
         let correlation = connection.next_correlation();
@@ -77,7 +77,7 @@ impl Producer {
         if self.taken.is_none() {
             return;
         }
-        let linger = (c.plan.scenario.producers.linger_ms * 1e6) as u64;
+        let linger = (c.plan.stream.producers.linger_ms * 1e6) as u64;
         for batch in batches.iter().filter(|b| b.attempts == 0) {
             let last = batch.intended.each.last().copied().unwrap_or(batch.intended.same);
             let should = if batch.extent.is_full { last.min(batch.opened_ns + linger) } else { batch.opened_ns + linger };

@@ -84,7 +84,7 @@ impl Taker<'_, '_> {
         let Ok(records) = Records::new(payload, header.record_count) else { return false };
         let plan = self.c.plan;
         let strands = plan.strands();
-        let producers = &plan.scenario.producers;
+        let producers = &plan.stream.producers;
         // A batch has one producer, so its strand is checked once.
         let mut checked = None;
         let mut same = Same::default();

@@ -1,5 +1,6 @@
 //! `Pacer`: when each record of one producer is due. Open loop: independent of the server.
 
+use super::rounds::{Ends, Rounds};
 use crate::scenario::{Load, Shape};
 
 /// A time that never comes.
@@ -25,6 +26,8 @@ pub struct Pacer {
     /// For changing rates: time of the last record, seconds.
     at_s: f64,
     next: u64,
+    /// Set if records are due together, at the time of the first of them.
+    rounds: Option<Rounds>,
 }
 
 impl Pacer {
@@ -33,9 +36,23 @@ impl Pacer {
         let rate = load.rate? / f64::from(count.max(1));
         let offset = f64::from(index) / f64::from(count.max(1));
         let share = 1.0 / f64::from(count.max(1));
-        let mut pacer = Pacer { shape: load.shape.clone(), rate, share, taken: 0, offset, at_s: 0.0, next: 0 };
+        let mut pacer = Pacer { shape: load.shape.clone(), rate, share, taken: 0, offset, at_s: 0.0, next: 0, rounds: None };
         pacer.next = pacer.following(offset);
         Some(pacer)
+    }
+
+    /// The same with records that are due together. Call it before the first record.
+    pub(super) fn in_rounds(mut self, rounds: Rounds) -> Pacer {
+        let delay = rounds.delay();
+        self.offset += delay;
+        self.next = self.following(delay);
+        Pacer { rounds: Some(rounds), ..self }
+    }
+
+    /// From 0 to 1: where the next record goes, if records are due in batches.
+    #[inline]
+    pub(super) fn destination(&self) -> Option<f64> {
+        self.rounds.as_ref().map(Rounds::destination)
     }
 
     /// When the next record is due.
@@ -44,19 +61,25 @@ impl Pacer {
         self.next
     }
 
-    /// Moves to the next record.
+    /// Moves to the next record, and says what has ended with the one before.
     #[inline]
-    pub fn advance(&mut self) {
+    pub(super) fn advance(&mut self) -> Ends {
         self.taken += 1;
-        self.next = match self.shape {
+        let alone = match self.shape {
             Shape::Constant => self.due(self.taken),
             _ => self.following(1.0),
         };
+        let ends = self.rounds.as_mut().map(Rounds::advance);
+        if ends.is_none_or(|ends| ends >= Ends::Round) {
+            self.next = alone;
+        }
+        ends.unwrap_or(Ends::Nothing)
     }
 
     /// About when the `n`th record from now is due (0: the next one); exact for a constant rate.
     pub(crate) fn eta(&self, n: u64) -> u64 {
         match self.shape {
+            _ if self.rounds.is_some() => self.next,
             Shape::Constant => self.due(self.taken + n),
             _ if self.next == NEVER => NEVER,
             _ => {
@@ -154,7 +177,7 @@ mod tests {
     fn a_constant_rate_does_not_drift() {
         let load = Load { rate: Some(3_000.0), shape: Shape::Constant };
         let mut pacer = Pacer::new(&load, 0, 1).expect("a rate");
-        (0..3_000_000).for_each(|_| pacer.advance());
+        (0..3_000_000).for_each(|_| _ = pacer.advance());
         assert_eq!(pacer.peek(), 1_000 * 1_000_000_000);
         assert_eq!(pacer.eta(3), 1_000_001_000_000);
         near(&per_second(&load, 7, 3), &[3e3; 3]);
@@ -179,7 +202,7 @@ mod tests {
     fn a_load_that_has_ended_is_never_due() {
         let load = Load { rate: Some(10.0), shape: Shape::Step { factors: vec![1.0, 0.0], each_s: 1.0 } };
         let mut pacer = Pacer::new(&load, 0, 1).expect("a rate");
-        (0..20).for_each(|_| pacer.advance());
+        (0..20).for_each(|_| _ = pacer.advance());
         assert_eq!(pacer.peek(), NEVER);
         assert!(Pacer::new(&Load { rate: None, shape: Shape::Constant }, 0, 1).is_none());
     }

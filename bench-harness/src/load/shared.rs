@@ -7,16 +7,17 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use coreline_wire::ApiKey;
 
 use super::cells::Cells;
+use super::compressible;
 use super::keys::{self, Keys};
 use super::template::Template;
 use crate::client::poll::Poll;
 use crate::client::topology::{PartitionNumber, Topology};
-use crate::scenario::{Partitioner, Scenario};
+use crate::scenario::{Partitioner, Scenario, Stream};
 
 /// A start that is not known yet.
 pub const FAR: u64 = u64::MAX / 2;
 
-/// State shared by the main thread and the load threads.
+/// State shared by the main thread and the load threads of one stream.
 #[derive(Debug, Default)]
 pub struct Shared {
     /// Start of the schedule, ns of the monotonic clock; [`FAR`] while it is not known.
@@ -115,12 +116,18 @@ impl Shared {
     }
 }
 
-/// Constant data of a run.
+/// Constant data of one stream of a run.
 #[derive(Debug)]
 pub struct Plan {
     /// The scenario.
     pub scenario: Scenario,
-    /// Id of this run in payloads.
+    /// The stream, with values that are fitted to its `compressed_share`.
+    pub stream: Stream,
+    /// Its place among the scenario's streams.
+    pub(super) number: u32,
+    /// What a reader of the result must know about its values.
+    pub(crate) note: Option<String>,
+    /// Id of this stream of this run, in payloads and in the names of groups and transactions.
     pub run_id: u32,
     /// Id of the preload's payloads, if there is one.
     pub preload_id: Option<u32>,
@@ -139,30 +146,32 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Assigns the keys to partitions.
-    pub fn new(scenario: &Scenario, run_id: u32, preload_id: Option<u32>, records_max: u64) -> Plan {
-        let p = &scenario.producers;
-        let partitions = scenario.topic.partitions;
+    /// For the scenario's stream of this number. Assigns the keys to partitions.
+    pub fn new(scenario: &Scenario, number: usize, run_id: u32, preload_id: Option<u32>, records_max: u64) -> Plan {
+        let stream = &scenario.streams[number];
+        let p = &stream.producers;
+        let partitions = stream.topic.partitions;
         let mut plan = Plan {
             scenario: scenario.clone(),
-            run_id,
+            stream: stream.clone(),
+            number: number as u32,
+            note: None,
+            run_id: stream_id(run_id, number),
             preload_id,
             records_max,
             keys: Keys::default(),
             transaction_coordinators: Vec::new(),
-            tails: scenario.consumers.iter().filter(|set| scenario.is_tail(set)).map(|set| u64::from(set.copies)).sum(),
+            tails: stream.consumers.iter().filter(|set| scenario.is_tail(set)).map(|set| u64::from(set.copies)).sum(),
             is_endless: false,
             keys_of: vec![Vec::new(); partitions as usize],
         };
-        if p.key_bytes == 0 {
-            return plan;
+        if p.key_bytes > 0 && (p.partitioner == Partitioner::Keyed || p.batches.is_some()) {
+            plan.keys = Keys::new(p, if p.batches.is_some() { partitions } else { 1 });
+        } else if p.key_bytes > 0 {
+            (0..p.keys).for_each(|k| plan.keys_of[(k % partitions) as usize].extend_from_slice(&keys::key(k, p.key_bytes)));
         }
-        if p.partitioner == Partitioner::Keyed {
-            plan.keys = Keys::new(p);
-            return plan;
-        }
-        for k in 0..p.keys {
-            plan.keys_of[(k % partitions) as usize].extend_from_slice(&keys::key(k, p.key_bytes));
+        if let Some(fitted) = compressible::fit(stream, &plan.keys) {
+            (plan.stream.producers.pool, plan.note) = (Some(fitted.pool), fitted.note);
         }
         plan
     }
@@ -172,21 +181,21 @@ impl Plan {
         self.is_endless || self.scenario.restart.is_some_and(|restart| restart.node.is_some())
     }
 
-    /// Strands of a run: producers times the partitions of each.
+    /// Its producers times the partitions of each.
     pub fn strands(&self) -> usize {
         // A backlog is written by one producer if the scenario has none.
-        self.scenario.producers.count.max(self.preload_id.is_some().into()) as usize * self.scenario.partitions_per_producer() as usize
+        self.stream.producers.count.max(self.preload_id.is_some().into()) as usize * self.stream.partitions_per_producer() as usize
     }
 
     /// The first partition that a producer writes to.
     pub(super) fn first_partition(&self, producer: u32) -> PartitionNumber {
-        let topic = &self.scenario.topic;
-        if self.scenario.producers.per_topic { producer % topic.count * topic.partitions } else { 0 }
+        let topic = &self.stream.topic;
+        if self.stream.producers.per_topic { producer % topic.count * topic.partitions } else { 0 }
     }
 
     /// The partition of a strand.
     pub(crate) fn partition_of(&self, strand: u32) -> PartitionNumber {
-        let each = self.scenario.partitions_per_producer();
+        let each = self.stream.partitions_per_producer();
         self.first_partition(strand / each) + strand % each
     }
 
@@ -194,6 +203,11 @@ impl Plan {
     pub(super) fn aborted_id(&self) -> u32 {
         self.run_id ^ 0x4000_0000
     }
+}
+
+/// The id of a run's stream. That of the first is the run's, and all are odd.
+pub(crate) fn stream_id(run_id: u32, number: usize) -> u32 {
+    run_id.wrapping_add(2 * number as u32)
 }
 
 /// The context of an event.
@@ -225,6 +239,6 @@ impl Context<'_> {
     /// The version of Produce. From version 12 on, a transactional producer would promise a new epoch for each transaction (KIP-890).
     pub(super) fn produce_version(&self) -> i16 {
         let version = self.topology.versions.of(ApiKey::Produce).unwrap_or(3);
-        if self.plan.scenario.producers.transactions.is_some() { version.min(11) } else { version }
+        if self.plan.stream.producers.transactions.is_some() { version.min(11) } else { version }
     }
 }

@@ -337,7 +337,7 @@ mod tests {
 
     fn template(set: &[&str]) -> Template {
         let o = Overrides { set: set.iter().map(ToString::to_string).collect(), ..Default::default() };
-        Template::new(&load("keyed-small", &o).expect("parses").producers)
+        Template::new(&load("keyed-small", &o).expect("parses").stream().producers)
     }
 
     #[test]

@@ -104,9 +104,13 @@ impl Transaction {
         self.records == 0
     }
 
-    /// Closes it if its time, or that of the load, is over.
-    pub(super) fn close_if_due(&mut self, now: u64, is_load_over: bool) {
-        self.is_closed |= self.records > 0 && (is_load_over || now >= self.deadline_ns);
+    pub(super) fn is_overdue(&self, now: u64) -> bool {
+        now >= self.deadline_ns
+    }
+
+    /// An empty one stays open.
+    pub(super) fn close_if(&mut self, is_due: bool) {
+        self.is_closed |= self.records > 0 && is_due;
     }
 
     pub(super) fn wake_ns(&self, now: u64) -> u64 {

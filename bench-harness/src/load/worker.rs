@@ -21,7 +21,7 @@ use crate::client::poll::{Poll, Ready};
 use crate::clock::now_ns;
 use crate::cpus;
 use crate::load::delivery::Sent;
-use crate::scenario::{Assignment, GroupProtocol};
+use crate::scenario::{Assignment, GroupProtocol, Transactions};
 
 /// Nanoseconds between checks of the shared state.
 const TICK_NS: u64 = 20_000_000;
@@ -95,10 +95,10 @@ pub struct Worker {
 impl Worker {
     /// Sets everything up; connections are opened once it runs.
     pub fn new(plan: Arc<Plan>, shared: Arc<Shared>, job: Job, out: Sender<Part>) -> io::Result<Worker> {
-        let s = &plan.scenario;
+        let s = &plan.stream;
         let (topology, _) = shared.topology();
         let mut worker = Worker {
-            poll: Poll::new(s.generator.spin_us * 1_000)?,
+            poll: Poll::new(plan.scenario.generator.spin_us * 1_000)?,
             cells: Cells::new(FAR, out),
             owners: Vec::new(),
             timers: BinaryHeap::new(),
@@ -114,11 +114,12 @@ impl Worker {
         };
         let nodes = topology.nodes.len();
         for (index, id) in job.producers {
-            let mut producer = Producer::new(index, &s.load, &s.producers, s.partitions_per_producer(), plan.records_max, id);
-            producer.begin_at(plan.first_partition(index));
+            let mut producer = Producer::new(index, &plan, id);
             (0..nodes).for_each(|lane| producer.add_lane(worker.token(Owner::Producer(worker.producers.len(), lane))));
             if let Some((config, coordinator)) = s.producers.transactions.zip(plan.transaction_coordinators.get(index as usize)) {
                 let token = worker.token(Owner::Producer(worker.producers.len(), nodes));
+                // Its rounds end a transaction then, with so many records on average.
+                let config = if s.producers.batches.is_some() { Transactions { records: u64::MAX, ..config } } else { config };
                 producer.use_transactions(transactional_id(plan.run_id, index), config, token, *coordinator, &topology);
             }
             worker.producers.push(producer);
@@ -272,7 +273,7 @@ impl Worker {
             if tick {
                 ticks += 1;
                 if self.shared.stop.load(Ordering::Relaxed) {
-                    if !self.plan.scenario.topic.existing.is_empty() {
+                    if !self.plan.stream.topic.existing.is_empty() {
                         // Their offsets would stay with the topics, and a group can only be deleted when it is empty.
                         self.readers.iter_mut().for_each(|set| set.leave_groups(&mut c));
                     }

@@ -13,7 +13,7 @@
 //! | `throughput` | `/s`, `kB/s`, `MB/s`, `GB/s` | acknowledged records or record bytes per second |
 //! | `delivered` | `%` | acknowledged records over scheduled ones |
 //!
-//! Times take `ns`, `us`, `ms`, `s`; counts may end in `k` or `M`.
+//! A figure may be that of one stream: `p99(e2e, orders)`, `throughput(orders)`. Times take `ns`, `us`, `ms`, `s`; counts may end in `k` or `M`.
 
 mod parse;
 
@@ -110,10 +110,12 @@ pub enum Comparison {
 }
 
 /// One term.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Term {
     /// The figure.
     pub figure: Figure,
+    /// The stream that it is a figure of; `None` for all records together.
+    pub stream: Option<String>,
     /// The comparison.
     pub comparison: Comparison,
     /// The limit, in the figure's unit.
@@ -133,6 +135,11 @@ pub struct Objective {
 pub trait Figures {
     /// The figure's value, or why the run has none (no consumers, too few samples for the quantile).
     fn figure(&self, figure: Figure) -> Result<f64, String>;
+
+    /// The same of one stream.
+    fn figure_of(&self, stream: &str, _figure: Figure) -> Result<f64, String> {
+        Err(format!("there is no stream {stream}"))
+    }
 }
 
 /// One term and the measured value.
@@ -157,7 +164,7 @@ impl Objective {
     /// Judges a run.
     pub fn judge(&self, run: &impl Figures) -> Vec<Outcome> {
         let outcome = |term: &Term| {
-            let measured = run.figure(term.figure);
+            let measured = term.stream.as_ref().map_or_else(|| run.figure(term.figure), |stream| run.figure_of(stream, term.figure));
             let met = measured.as_ref().is_ok_and(|value| term.comparison.holds(*value, term.value));
             let shown = match &measured {
                 Ok(value) => term.figure.show(*value),
@@ -168,14 +175,26 @@ impl Objective {
         self.terms.iter().map(outcome).collect()
     }
 
-    /// Its latencies.
-    pub(crate) fn latencies(&self) -> impl Iterator<Item = Latency> {
-        self.terms.iter().filter_map(|term| term.figure.latency())
-    }
-
     /// Its highest quantile; 0: none.
     pub(crate) fn highest_quantile(&self) -> f64 {
         self.terms.iter().filter_map(|term| if let Figure::Quantile(_, q) = term.figure { Some(q) } else { None }).fold(0.0, f64::max)
+    }
+}
+
+impl Term {
+    /// Its figure as an objective has it, such as `p99(e2e, orders)`.
+    pub(crate) fn subject(&self) -> String {
+        let figure = self.figure.to_string();
+        match (&self.stream, figure.strip_suffix(')')) {
+            (None, _) => figure,
+            (Some(stream), Some(open)) => format!("{open}, {stream})"),
+            (Some(stream), None) => format!("{figure}({stream})"),
+        }
+    }
+
+    /// Whether it judges the records of this stream, alone or with the others.
+    pub(crate) fn covers(&self, stream: &str) -> bool {
+        self.stream.as_ref().is_none_or(|own| own == stream)
     }
 }
 
@@ -233,7 +252,7 @@ impl fmt::Display for Figure {
 
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.figure, self.comparison, self.figure.show(self.value))
+        write!(f, "{} {} {}", self.subject(), self.comparison, self.figure.show(self.value))
     }
 }
 

@@ -83,6 +83,7 @@ impl<'a> Reader<'a> {
 
     fn term(&mut self) -> Result<Term, Fault> {
         let figure = self.figure()?;
+        let stream = self.stream(figure)?;
         let at = self.skip_blanks();
         let comparison = match self.take(|c| "<>=!".contains(c)) {
             "=" => return Err((at, "`=` is not a comparison; write `==`".into())),
@@ -90,7 +91,7 @@ impl<'a> Reader<'a> {
             sign => sign.parse().map_err(|_| (at, format!("`{sign}` is not a comparison; use <=, <, >=, > or ==")))?,
         };
         let (figure, value) = self.value(figure)?;
-        Ok(Term { figure, comparison, value })
+        Ok(Term { figure, stream, comparison, value })
     }
 
     fn figure(&mut self) -> Result<Figure, Fault> {
@@ -134,12 +135,28 @@ impl<'a> Reader<'a> {
         }
         let at = self.skip_blanks();
         let name = self.word();
-        let latency = name.parse().map_err(|_| (at, format!("unknown latency `{name}`; use produce, service or e2e")))?;
+        name.parse().map_err(|_| (at, format!("unknown latency `{name}`; use produce, service or e2e")))
+    }
+
+    /// The rest of a figure: `, NAME)` or `)` after a latency, and `(NAME)` or nothing after the others.
+    fn stream(&mut self, figure: Figure) -> Result<Option<String>, Fault> {
+        self.skip_blanks();
+        let is_open = figure.latency().is_some();
+        let mut stream = None;
+        if self.rest().starts_with(if is_open { ',' } else { '(' }) {
+            self.at += 1;
+            let at = self.skip_blanks();
+            // A name with dots has quotes in its scenario.
+            let name = self.take(|c| c.is_ascii_alphanumeric() || "._-\"".contains(c)).trim_matches('"');
+            stream = Some(Some(name.to_owned()).filter(|name| !name.is_empty()).ok_or((at, "expected the name of a stream".to_owned()))?);
+        } else if !is_open {
+            return Ok(None);
+        }
         let close_at = self.skip_blanks();
         if self.take(|c| c == ')') != ")" {
             return Err((close_at, "expected `)`".into()));
         }
-        Ok(latency)
+        Ok(stream)
     }
 
     /// A number with a unit of the figure. The unit of a throughput decides between records and bytes.
@@ -183,7 +200,7 @@ impl<'a> Reader<'a> {
 
 /// Why a single term is impossible.
 fn impossible(term: &Term) -> Option<String> {
-    let Term { figure, comparison, value } = *term;
+    let Term { figure, comparison, value, .. } = *term;
     let time = matches!(figure, Figure::Quantile(..) | Figure::Mean(_) | Figure::Max(_));
     match comparison {
         Comparison::Below if value == 0.0 => Some(format!("impossible: {figure} is never below 0")),
@@ -215,7 +232,7 @@ fn clash(low: &Term, high: &Term) -> bool {
         (Some((a, q)), Some((b, r))) => a == b && q <= r,
         _ => low.figure == high.figure,
     };
-    floor && ceiling && ordered && (low.value > high.value || (strict && low.value == high.value))
+    floor && ceiling && ordered && low.stream == high.stream && (low.value > high.value || (strict && low.value == high.value))
 }
 
 fn rank(figure: Figure) -> Option<(Latency, f64)> {
@@ -261,6 +278,13 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_figure_may_name_a_stream() {
+        let parsed = objective("p99(e2e,orders) < 2ms and p99(e2e , \"web.clicks\" ) > 5ms and throughput(a-1) > 5/s").expect("parses");
+        let shown: Vec<String> = parsed.terms.iter().map(Term::to_string).collect();
+        assert_eq!(shown, ["p99(e2e, orders) < 2 ms", "p99(e2e, web.clicks) > 5 ms", "throughput(a-1) > 5/s"]);
+    }
+
     /// Text, column of the error counted from 1, and words that must be in it.
     const BAD: &[(&str, usize, &str)] = &[
         ("", 1, "expected a figure"),
@@ -268,6 +292,8 @@ mod tests {
         ("p99 <= 5ms", 5, "p99(e2e)"),
         ("p99(e2f) <= 5ms", 5, "unknown latency `e2f`"),
         ("p99(e2e <= 5ms", 9, "expected `)`"),
+        ("p99(e2e, ) <= 5ms", 10, "expected the name of a stream"),
+        ("errors(a b) == 0", 10, "expected `)`"),
         ("p100(e2e) <= 5ms", 1, "between 0 and 100"),
         ("p0(e2e) <= 5ms", 1, "between 0 and 100"),
         ("q99(e2e) <= 5ms", 1, "unknown figure `q99`"),

@@ -23,18 +23,31 @@ fn lines(conclusion: &Conclusion) -> Vec<(&'static str, String)> {
 
 /// Its last line is the answer.
 pub(super) fn text(conclusion: &Conclusion) -> String {
+    format!("{}{}: {}\n", evidence(conclusion), conclusion.holds, conclusion.objective)
+}
+
+/// The same without that line.
+pub(super) fn evidence(conclusion: &Conclusion) -> String {
     let mut out = String::new();
     let mut before = "";
     for (label, line) in lines(conclusion) {
         let _ = writeln!(out, "{:<12}{line}", if label == before { "" } else { label });
         before = label;
     }
-    let _ = writeln!(out, "{}: {}", conclusion.holds, conclusion.objective);
     out
 }
 
 pub(super) fn html(conclusion: &Conclusion) -> String {
-    let class = if conclusion.holds == Holds::Met { "verdict" } else { "verdict bad" };
+    let answer = format!("Objective {}: {}", conclusion.objective, conclusion.holds);
+    format!("<div class=\"{}\" id=\"objective\"><strong>{}</strong>{}</div>", class(conclusion.holds), escape(&answer), lists(conclusion))
+}
+
+pub(super) fn class(holds: Holds) -> &'static str {
+    if holds == Holds::Met { "verdict" } else { "verdict bad" }
+}
+
+/// The terms and the sentences, as HTML.
+pub(super) fn lists(conclusion: &Conclusion) -> String {
     let terms: Vec<String> = conclusion.terms.iter().map(term_line).collect();
     let mut lists = list(&terms);
     for (heading, sentences) in [
@@ -47,8 +60,7 @@ pub(super) fn html(conclusion: &Conclusion) -> String {
             let _ = write!(lists, "<b>{heading}</b>{}", list(sentences));
         }
     }
-    let answer = format!("Objective {}: {}", conclusion.objective, conclusion.holds);
-    format!("<div class=\"{class}\" id=\"objective\"><strong>{}</strong>{lists}</div>", escape(&answer))
+    lists
 }
 
 fn term_line(outcome: &Outcome) -> String {
@@ -59,7 +71,7 @@ fn term_line(outcome: &Outcome) -> String {
 }
 
 /// What a sentence has between backticks is a command.
-fn list(sentences: &[String]) -> String {
+pub(super) fn list(sentences: &[String]) -> String {
     let item = |sentence: &String| {
         let mark = |(i, part): (usize, &str)| if i % 2 == 1 { format!("<code>{}</code>", escape(part)) } else { escape(part) };
         format!("<li>{}</li>", sentence.split('`').enumerate().map(mark).collect::<String>())
@@ -67,11 +79,12 @@ fn list(sentences: &[String]) -> String {
     format!("<ul>{}</ul>", sentences.iter().map(item).collect::<String>())
 }
 
-/// A trial of a search in one line.
-pub(crate) fn trial_line(trial: &Trial) -> String {
+/// A trial of a search in one line. `base_rate` is that of the factor 1.
+pub(crate) fn trial_line(trial: &Trial, base_rate: Option<f64>) -> String {
     let terms: Vec<String> = trial.terms.iter().map(|term| format!("{} ({})", term.term, term.shown)).collect();
     let reasons = if trial.reasons.is_empty() { String::new() } else { format!("; {}", trial.reasons.join("; ")) };
-    format!("{:>10.0}/s {:<6} {}{reasons}", trial.rate, trial.holds(), terms.join(", "))
+    let factor = base_rate.map_or(String::new(), |base| format!("{:>8} x", number(trial.rate / base)));
+    format!("{:>10.0}/s{factor} {:<6} {}{reasons}", trial.rate, trial.holds(), terms.join(", "))
 }
 
 /// The report of a search.
@@ -82,7 +95,7 @@ pub(crate) fn search_page(result: &SloResult) -> String {
     if let Some(unmet) = &result.lowest_unmet {
         body.push_str(&section(&format!("At {} records/s", number(unmet.rate)), &html(&unmet.conclusion)));
     }
-    let trials: Vec<String> = result.trials.iter().map(trial_line).collect();
+    let trials: Vec<String> = result.trials.iter().map(|trial| trial_line(trial, result.base_rate)).collect();
     body.push_str(&section("Trials", &format!("<pre>{}</pre>", escape(&trials.join("\n")))));
     page(&format!("{}: {}", result.scenario, result.target), &body, result, &format!("{}.json", result.scenario))
 }

@@ -23,9 +23,8 @@ pub fn text(history: &History, only: Option<&str>) -> String {
             let _ = writeln!(out, "{:<44}{:>12}{:>12}   moved", "figure", "first", "last");
         }
         for line in lines {
-            let of_one_side = line.figure.ends_with(", A") || line.figure.ends_with(", B");
             match only {
-                None if of_one_side && line.changes.is_empty() => {}
+                None if line.is_of_one_side() && line.changes.is_empty() => {}
                 None => summary(&mut out, series, line),
                 Some(_) => every(&mut out, series, line),
             }
@@ -36,6 +35,9 @@ pub fn text(history: &History, only: Option<&str>) -> String {
     }
     for (file, why) in &history.skipped {
         let _ = writeln!(out, "skipped     {file}: {why}");
+    }
+    for (series, gate) in history.series.iter().filter_map(|series| Some((series, series.gate.as_ref()?))) {
+        let _ = write!(out, "\n{}\n{}", series.of, super::gate::text(gate, "the newest result", "the earlier ones"));
     }
     out
 }
@@ -58,7 +60,8 @@ fn head(out: &mut String, series: &Series) {
 }
 
 fn summary(out: &mut String, series: &Series, line: &Line) {
-    let known: Vec<&Figure> = line.values.iter().flatten().collect();
+    let valid = line.values.iter().zip(&series.results).filter(|(_, result)| result.valid);
+    let known: Vec<&Figure> = valid.filter_map(|(value, _)| value.as_ref()).collect();
     let shown = |figure: Option<&&Figure>| figure.map_or("-".into(), |figure| number(figure.value));
     let moved: Vec<String> = line.changes.iter().map(|change| told(series, line, change)).collect();
     let moved = if moved.is_empty() { "-".to_string() } else { moved.join("; ") };
@@ -131,7 +134,7 @@ mod tests {
     fn a_move_is_shown_with_when_whither_and_why() {
         let result =
             |i: i64, valid| Found { file: format!("{i}.json"), started_unix_ms: i * 86_400_000, valid, sha256: vec!["ab12".into()] };
-        let value = |value: f64| Some(Figure { value, interval: Some((value * 0.9, value * 1.1)) });
+        let value = |value: f64| Some(Figure { value, interval: Some((value * 0.9, value * 1.1)), pairs: 10 });
         let line = Line {
             figure: "produce p99 us, B/A".into(),
             better: Better::Lower,
@@ -139,7 +142,7 @@ mod tests {
             changes: vec![Change { at: 2, from: 2.0, to: 1.0, by: By::Intervals }],
         };
         let results = vec![result(1, true), result(2, false), result(3, true)];
-        let series = vec![Series { of: "compare latency: A kafka, B coreline".into(), results, figures: vec![line] }];
+        let series = vec![Series { of: "compare latency: A kafka, B coreline".into(), results, figures: vec![line], gate: None }];
         let history = History { schema: 1, series, skipped: vec![("x.json".into(), "no JSON".into())] };
         let all = text(&history, None);
         assert!(all.contains("1970-01-04 2 -> 1 (better, 0.500 x, intervals apart)") && all.contains("(1 invalid, not compared)"), "{all}");
@@ -147,6 +150,9 @@ mod tests {
         let one = text(&history, Some("p99"));
         assert!(one.contains("9 [8.1, 9.9]") && one.contains("ab12") && one.contains("  invalid") && one.contains("MOVED"), "{one}");
         assert!(text(&history, Some("p50")).contains("no such figure"));
+        let mut spoilt = history.clone();
+        spoilt.series[0].results[2].valid = false;
+        assert!(text(&spoilt, None).contains("2           2   "), "the last valid result is the first");
         let mut alone = history.clone();
         alone.series[0].results.truncate(1);
         let said = text(&alone, None);

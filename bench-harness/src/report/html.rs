@@ -6,7 +6,7 @@ use super::nodes::{self, Table};
 use super::page::{escape, flat, page, pairs};
 use super::plot::{self, Line, Marks};
 use super::{assignments, cost_rows, metric_name, number, terminal, utc};
-use crate::objective::{Figure, Objective, percent, show_time};
+use crate::objective::{Figure, Objective, Term, percent, show_time};
 use crate::report::host_line;
 use crate::result::{Metric, RunResult, Window};
 use crate::stages::StageReport;
@@ -25,7 +25,7 @@ pub fn run(result: &RunResult) -> String {
     body.extend(result.objective.iter().map(super::conclusion::html));
     changed(&mut body, &result.overrides);
     if let Some(host) = &result.host {
-        let whose = if terminal::is_elsewhere(result) { "Load host" } else { "Host" };
+        let whose = if result.target.is_elsewhere() { "Load host" } else { "Host" };
         body.push_str(&format!("<p class=\"soft\">{whose}: {}</p>", escape(&host_line(host))));
     }
     verdict(&mut body, result.verdict.valid, result.interrupted, &result.verdict.reasons, &result.verdict.notes);
@@ -44,7 +44,13 @@ pub fn run(result: &RunResult) -> String {
     }
     body.push_str(&latency(result));
     body.extend(Table::by_node(result).map(|table| section("Latency by node", &table.html())));
-    body.push_str(&time_lines(result));
+    body.extend(Table::by_stream(result).map(|table| section("Latency by stream", &table.html())));
+    let objective = result.objective.as_ref().map(|conclusion| conclusion.objective.as_str());
+    body.push_str(&time_lines(result, "Over time (grey: warm-up and drain, not measured; times of day are UTC)", "", marks(result)));
+    for (name, own) in &result.streams {
+        let marks = Marks { limits: limits(objective, |term| term.covers(name)), start_unix_ms: result.schedule_unix_ms };
+        body.push_str(&time_lines(own, &format!("Stream {name}"), &items(terminal::stream_lines(own)), marks));
+    }
     if let Some(stages) = &result.stages {
         body.push_str(&stage_shares(stages));
     }
@@ -182,17 +188,23 @@ fn latency(result: &RunResult) -> String {
 
 /// The limits of the objective, and the time of day.
 fn marks(result: &RunResult) -> Marks {
-    let objective = result.objective.as_ref().and_then(|conclusion| Objective::parse(&conclusion.objective).ok());
-    let terms = objective.iter().flat_map(|objective| &objective.terms).filter(|term| term.figure.latency().is_some());
-    let limit = |term: &crate::objective::Term| plot::Limit {
+    let objective = result.objective.as_ref().map(|conclusion| conclusion.objective.as_str());
+    Marks { limits: limits(objective, |term| term.stream.is_none()), start_unix_ms: result.schedule_unix_ms }
+}
+
+/// The limits of latency among some terms of an objective.
+pub(super) fn limits(objective: Option<&str>, is_shown: impl Fn(&Term) -> bool) -> Vec<plot::Limit> {
+    let terms = objective.and_then(|text| Objective::parse(text).ok()).map(|objective| objective.terms).unwrap_or_default();
+    let limit = |term: &Term| plot::Limit {
         label: format!("objective: {term}"),
         ns: term.value,
         quantile: if let Figure::Quantile(_, quantile) = term.figure { Some(quantile) } else { None },
     };
-    Marks { limits: terms.map(limit).collect(), start_unix_ms: result.schedule_unix_ms }
+    terms.iter().filter(|term| term.figure.latency().is_some() && is_shown(term)).map(limit).collect()
 }
 
-fn time_lines(result: &RunResult) -> String {
+/// `about` is HTML that goes before the plots.
+fn time_lines(result: &RunResult, title: &str, about: &str, marks: Marks) -> String {
     if result.timeline.len() < 2 {
         return String::new();
     }
@@ -224,9 +236,8 @@ fn time_lines(result: &RunResult) -> String {
         latencies.push(series(&format!("{name} max"), &|w| w.latency.get(&metric)?.max().map(|ns| ns as f64)));
     }
     latencies.retain(|line| !line.points.is_empty());
-    let marks = marks(result);
     let clock = Marks { limits: Vec::new(), start_unix_ms: marks.start_unix_ms };
-    let mut html = plot::over_time("records per second by seconds of the run", &rates, &shaded, &clock, false, number);
+    let mut html = about.to_owned() + &plot::over_time("records per second by seconds of the run", &rates, &shaded, &clock, false, number);
     if !latencies.is_empty() {
         html.push_str(&plot::over_time(
             "time (logarithmic) by seconds of the run in which records were due",
@@ -237,7 +248,7 @@ fn time_lines(result: &RunResult) -> String {
             show_time,
         ));
     }
-    section("Over time (grey: warm-up and drain, not measured; times of day are UTC)", &html)
+    section(title, &html)
 }
 
 /// Shares of the stages of a result.

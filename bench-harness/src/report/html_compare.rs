@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::html::{around, changed, folded, head, section, stage_shares, verdict};
+use super::html::{around, changed, folded, limits, section, stage_shares, verdict};
 use super::page::{escape, page, pairs};
-use super::plot::{self, Line};
+use super::plot::{self, Line, Marks};
 use super::terminal::{interval, verdict_text};
-use super::{metric_name, number, terminal};
+use super::{metric_name, number, opening, promise, terminal};
+use crate::objective::{self, show_time};
 use crate::report::host_line;
 use crate::result::Metric;
-use crate::result::comparison::{CompareResult, Levels, Row, Side};
+use crate::result::comparison::{CompareResult, Course, Levels, Moment, Side};
 use crate::stats::Winner;
 use crate::stats::latency::Latency;
 
@@ -17,17 +18,20 @@ use crate::stats::latency::Latency;
 pub fn page_of(result: &CompareResult) -> String {
     let mut body = String::new();
     let [a, b] = [&result.a, &result.b].map(terminal::described);
-    head(&mut body, &result.title, &format!("{}: A is {}, B is {}; {}", result.scenario, a.trim_end(), b.trim_end(), result.durability));
+    body.push_str(&format!("<h1>{}</h1>{}<h2>How it was measured</h2>", escape(&result.title), opening::html(result)));
+    let sides = format!("{}: A is {}, B is {}; {}", result.scenario, a.trim_end(), b.trim_end(), result.durability);
+    body.push_str(&format!("<p class=\"soft\">{}</p>", escape(&sides)));
     changed(&mut body, &result.overrides);
-    body.push_str(&format!("<p class=\"soft\">{}</p>", escape(&host_line(&result.host))));
+    body.push_str(&format!("<p class=\"soft\">The load tester's host: {}</p>", escape(&host_line(&result.host))));
     let blocks = format!("Blocks: {}", terminal::blocks_line(result));
     let capacity = result.levels.as_ref().map(terminal::capacity_line);
     let notes: Vec<String> = [blocks].into_iter().chain(capacity).chain(result.remarks()).chain(result.notes.iter().cloned()).collect();
     verdict(&mut body, result.complaints.is_empty(), result.interrupted, &result.complaints, &notes);
+    body.extend(result.streams.iter().map(|course| over_time(result, course)));
     body.push_str(&table(result));
-    let limits = terminal::limit_lines(result);
-    if !limits.is_empty() {
-        body.push_str(&section("Floor and limits", &pairs(limits.into_iter().map(|(label, line)| (label.to_owned(), line)))));
+    let limit_lines = terminal::limit_lines(result);
+    if !limit_lines.is_empty() {
+        body.push_str(&section("Floor and limits", &pairs(limit_lines.into_iter().map(|(label, line)| (label.to_owned(), line)))));
     }
     body.push_str(&latencies(result, &result.latency, ""));
     if let Some(levels) = &result.levels {
@@ -49,6 +53,39 @@ pub fn page_of(result: &CompareResult) -> String {
     body.push_str(&folded("As text", &format!("<pre>{}</pre>", escape(&terminal::compare(result)))));
     let title = format!("{}: {} and {}", result.scenario, result.a.name, result.b.name);
     page(&title, &body, result, &format!("{}-compare.json", result.scenario))
+}
+
+/// One stream: what it is, and its latency on both sides over the measured seconds. The rate has a plot if it changes.
+fn over_time(result: &CompareResult, course: &Course) -> String {
+    let line = |side: Side, label: String, value: &dyn Fn(&Moment) -> Option<f64>| Line {
+        label,
+        points: course.moments[side as usize].iter().filter_map(|moment| Some((f64::from(moment.at_s), value(moment)?))).collect(),
+    };
+    let mut html = String::new();
+    for latency in [objective::Latency::E2e, objective::Latency::Produce] {
+        let times = |moment: &Moment| if latency == objective::Latency::E2e { moment.e2e_ns } else { moment.produce_ns };
+        let of =
+            |(side, place, name): (Side, usize, &str)| line(side, format!("{side} {name}"), &|moment| Some(times(moment)?[place] as f64));
+        let lines = [(Side::A, 1, "p99"), (Side::B, 1, "p99"), (Side::A, 0, "p50"), (Side::B, 0, "p50")].map(of);
+        let limits = limits(result.objective.as_deref(), |term| term.covers(&course.stream) && term.figure.latency() == Some(latency));
+        // The wait for the acknowledgement is a part of the other.
+        if lines.iter().any(|line| line.points.len() > 1) && (html.is_empty() || !limits.is_empty()) {
+            let title = format!("{latency} latency (logarithmic) by second of the measured phase, all blocks together");
+            html.push_str(&plot::over_time(&title, &lines, &[], &Marks { limits, start_unix_ms: None }, true, show_time));
+        }
+    }
+    let rate = line(Side::A, "records that were due".to_owned(), &|moment| Some(moment.records_per_s));
+    let (lowest, highest) = rate.points.iter().fold((f64::INFINITY, 0.0_f64), |(low, high), (_, rate)| (low.min(*rate), high.max(*rate)));
+    if highest > 1.5 * lowest {
+        html.push_str(&plot::over_time("records per second", &[rate], &[], &Marks::default(), false, number));
+    }
+    if course.stream.is_empty() {
+        return if html.is_empty() { html } else { section("Over time", &html) };
+    }
+    let [a, b] = course.promise.each_ref().map(promise::words);
+    let about =
+        [course.title.clone(), course.durability.clone(), format!("A: {a}"), format!("B: {b}")].map(|line| escape(&line)).join("<br>");
+    section(&format!("Stream {}", course.stream), &format!("<p class=\"soft\">{about}</p>{html}"))
 }
 
 /// Percentiles of both targets, one plot for each common metric.
@@ -111,8 +148,7 @@ fn table(result: &CompareResult) -> String {
     }
     html.push_str("</table>");
     let called = |verdict| matches!(verdict, Winner::A | Winner::B);
-    let label = |row: &Row| row.level.map_or(row.figure.clone(), |percent| format!("{percent} %: {}", row.figure));
-    let rows: Vec<_> = result.rows.iter().filter_map(|row| Some((label(row), row.ratio?, called(row.verdict)))).collect();
+    let rows: Vec<_> = result.rows.iter().filter_map(|row| Some((row.label(), row.ratio?, called(row.verdict)))).collect();
     section("Ratios", &(html + &plot::ratios("Ratios with intervals", &rows)))
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod conclusion;
 mod cost_rows;
+mod gate;
 pub mod hdr;
 pub mod history;
 pub mod html;
@@ -11,9 +12,11 @@ mod load_hosts;
 pub(crate) mod neighbours;
 mod nodes;
 pub mod omb;
+mod opening;
 pub mod openmetrics;
 mod page;
 mod plot;
+mod promise;
 pub mod terminal;
 
 use std::collections::BTreeMap;

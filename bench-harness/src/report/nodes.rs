@@ -1,4 +1,4 @@
-//! The parts of a run's report about single nodes: the client's latency for each, and the failure of one.
+//! The parts of a run's report about single nodes and streams: the client's latency for each, and the failure of a node.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -24,6 +24,10 @@ impl Table {
         Table::of("latency by leader", all).filter(|_| result.target.brokers > 1)
     }
 
+    pub(super) fn by_stream(result: &RunResult) -> Option<Table> {
+        Table::of("latency by stream", result.streams.iter().map(|(name, own)| (name.clone(), &own.measured.latency)))
+    }
+
     pub(super) fn of_failure(failure: &NodeFailure) -> Option<Table> {
         let all = [("before", &failure.before), ("during", &failure.during), ("after", &failure.after)];
         Table::of("latency", all.into_iter().map(|(name, window)| (format!("{name} ({} s)", window.seconds), &window.latency)))
@@ -43,8 +47,9 @@ impl Table {
 
     pub(super) fn text(&self) -> String {
         let mut out = String::new();
+        let width = self.rows.iter().map(|(label, _)| label.len()).fold(24, usize::max);
         for (label, cells) in [(self.title.to_owned(), COLUMNS.map(String::from))].iter().chain(&self.rows) {
-            let _ = writeln!(out, "{label:<24}{}", cells.iter().map(|cell| format!("{cell:>12}")).collect::<String>());
+            let _ = writeln!(out, "{label:<width$}{}", cells.iter().map(|cell| format!("{cell:>12}")).collect::<String>());
         }
         out + "\n"
     }

@@ -69,7 +69,7 @@ svg{width:100%;height:auto;display:block;font:12px system-ui,sans-serif}svg text
 .s8{fill:#a8683f}.s9{fill:#9140c4}.s10{fill:#c42b3c}.s11{fill:#0f8c7e}.s12{fill:#568a22}.s13{fill:#c9408f}.s14{fill:#9c8000}\
 .s15{fill:#6b4a3a}.s16{fill:#7d8796}.s17{fill:#4a4f58}\
 .limit{stroke:var(--fg);stroke-width:1.5;stroke-dasharray:6 4}.point{fill:var(--fg)}.halo{paint-order:stroke;stroke:var(--bg);stroke-width:4}\
-button{font:inherit;padding:4px 12px}";
+.words th,.words td{text-align:left;vertical-align:top}.words th:first-child{white-space:nowrap}button{font:inherit;padding:4px 12px}";
 
 const SCRIPT: &str = "\
 document.getElementById('save').addEventListener('click',e=>{\

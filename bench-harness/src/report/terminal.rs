@@ -25,11 +25,7 @@ use crate::stats::{Better, Ratio, Winner};
 const QUANTILES: [(f64, &str); 5] = [(0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
 
 const DISK: &str = "disk        ";
-
-/// Whether the target is a running server, whose host and disks are not those that were examined.
-pub(super) fn is_elsewhere(result: &RunResult) -> bool {
-    result.target.pid.is_none() && result.target.sha256.is_none()
-}
+const OWN_DISK: &str = "load host   its own disk, not the target's: ";
 
 /// The time for creating topics says something only if they have many partitions, and the failure of a node has its own lines.
 pub(super) fn is_main_figure(result: &RunResult, name: &str) -> bool {
@@ -61,6 +57,13 @@ pub(super) fn compressed(result: &RunResult) -> Option<String> {
     (counts.wire_bytes > 0 && sent_bytes > 0.0).then(|| format!("{rate} MB/s were sent with {codec}, {share} % of the keys and values"))
 }
 
+/// What a stream is, and what it reached.
+pub(super) fn stream_lines(own: &RunResult) -> Vec<String> {
+    let [rate, megabytes] = [own.acked_per_s(), own.acked_bytes_per_s() / 1e6].map(number);
+    let reached = format!("{rate} records/s acknowledged ({megabytes} MB/s); {}", super::promise::words(&own.target.promise));
+    [own.title.clone(), reached].into_iter().chain(compressed(own)).collect()
+}
+
 /// A run's table. Writing to a `String` cannot fail.
 pub fn run(result: &RunResult) -> String {
     let mut out = String::new();
@@ -76,7 +79,7 @@ pub fn run(result: &RunResult) -> String {
         let _ = writeln!(out, "not used    {line}");
     }
     if let Some(host) = &result.host {
-        let _ = writeln!(out, "{:<12}{}", if is_elsewhere(result) { "load host" } else { "host" }, host_line(host));
+        let _ = writeln!(out, "{:<12}{}", if result.target.is_elsewhere() { "load host" } else { "host" }, host_line(host));
     }
     out.push_str(&super::load_hosts::text(&result.load_hosts));
     let counts = &measured.counts;
@@ -91,7 +94,11 @@ pub fn run(result: &RunResult) -> String {
         counts.errors
     );
     out.extend(compressed(result).map(|line| format!("compressed  {line}\n")));
+    for (name, own) in &result.streams {
+        let _ = writeln!(out, "stream      {name}: {}", stream_lines(own).join("\n            "));
+    }
     latencies(&mut out, result);
+    out.extend(Table::by_stream(result).map(|table| table.text()));
     out.extend(Table::by_node(result).map(|table| table.text()));
     if let Some(failure) = &result.failure {
         let _ = writeln!(out, "failure     {}", nodes::failure_lines(result, failure).join("\n            "));
@@ -130,7 +137,7 @@ pub fn run(result: &RunResult) -> String {
         stage_lines(&mut out, &stages);
     }
     if let Some(disk) = result.disk.clone().and_then(|value| serde_json::from_value::<DiskProbes>(value).ok()) {
-        disk_line(&mut out, if is_elsewhere(result) { "load host   its own disk, not the target's: " } else { DISK }, &disk);
+        disk_line(&mut out, if result.target.is_elsewhere() { OWN_DISK } else { DISK }, &disk);
     }
     if let Some(limit) = &result.limit {
         let _ = writeln!(out, "limit       {}", limit.line());
@@ -335,6 +342,9 @@ pub(super) fn slo_answer(result: &SloResult) -> String {
         Some(rate) => writeln!(out, "rate        {} records/s", number(rate)),
         None => writeln!(out, "rate        none"),
     };
+    if let Some((factor, base)) = result.factor.zip(result.base_rate) {
+        let _ = writeln!(out, "factor      {} times the scenario's {} records/s", number(factor), number(base));
+    }
     let sure = match result.answer.sure {
         Sure::Confirmed => "confirmed",
         Sure::LowerBound => "a lower bound",
@@ -358,17 +368,24 @@ pub(super) fn slo_answer(result: &SloResult) -> String {
 pub fn compare(result: &CompareResult) -> String {
     let mut out = String::new();
     let _ = writeln!(out, "\n{}: {}", result.scenario, result.title);
-    for (side, target) in [("A", &result.a), ("B", &result.b)] {
+    out.push_str(&super::opening::text(result));
+    for (side, target) in result.sides() {
         let _ = writeln!(out, "{side}           {}", described(target));
     }
     let _ = writeln!(out, "durability  {}", result.durability);
+    for course in result.streams.iter().filter(|course| !course.stream.is_empty()) {
+        let _ = writeln!(out, "stream      {}: {}", course.stream, course.title);
+    }
     changed(&mut out, &result.overrides);
-    let _ = writeln!(out, "host        {}", host_line(&result.host));
+    let is_elsewhere = result.a.is_elsewhere() || result.b.is_elsewhere();
+    let _ = writeln!(out, "{:<12}{}", if is_elsewhere { "load host" } else { "host" }, host_line(&result.host));
     if let Some(levels) = &result.levels {
         let _ = writeln!(out, "capacity    {}", capacity_line(levels));
     }
     let _ = writeln!(out, "blocks      {}; seed {}\n", blocks_line(result), result.seed);
-    let _ = writeln!(out, "{:<34}{:>12}{:>12}   {:<26}{:<18}verdict", "figure (geometric mean)", "A", "B", "B/A [95 % interval]", "noise");
+    let width = result.rows.iter().map(|row| row.figure.len()).fold(34, usize::max);
+    let _ =
+        writeln!(out, "{:<width$}{:>12}{:>12}   {:<26}{:<18}verdict", "figure (geometric mean)", "A", "B", "B/A [95 % interval]", "noise");
     let mut level = None;
     for row in &result.rows {
         if row.level != level {
@@ -378,7 +395,7 @@ pub fn compare(result: &CompareResult) -> String {
         let shown = |value: Option<f64>| value.map_or("-".to_string(), number);
         let _ = writeln!(
             out,
-            "{:<34}{:>12}{:>12}   {:<26}{:<18}{}",
+            "{:<width$}{:>12}{:>12}   {:<26}{:<18}{}",
             row.figure,
             shown(row.a),
             shown(row.b),
@@ -388,7 +405,7 @@ pub fn compare(result: &CompareResult) -> String {
         );
     }
     if let Some(disk) = &result.disk {
-        disk_line(&mut out, DISK, disk);
+        disk_line(&mut out, if is_elsewhere { OWN_DISK } else { DISK }, disk);
     }
     for (label, line) in limit_lines(result) {
         let _ = writeln!(out, "{label:<12}{line}");
@@ -405,6 +422,7 @@ pub fn compare(result: &CompareResult) -> String {
     for complaint in &result.complaints {
         let _ = writeln!(out, "INVALID, do not quote: {complaint}");
     }
+    out.extend(result.gate.as_ref().map(|gate| super::gate::text(gate, "B", "A")));
     out
 }
 
@@ -426,7 +444,12 @@ pub(super) fn limit_lines(result: &CompareResult) -> Vec<(&'static str, String)>
 /// Which blocks there were, and how long the warm-up took.
 pub(super) fn blocks_line(result: &CompareResult) -> String {
     let noise = result.blocks.iter().filter(|measured| measured.block.noise).count();
-    let kept = if result.kept { "both servers ran during all blocks" } else { "a new server for each block" };
+    let kept = match result.sides().map(|(_, target)| result.kept || target.is_elsewhere()) {
+        [true, true] => "both servers ran during all blocks",
+        [true, false] => "A ran during all blocks, and B was started for each",
+        [false, true] => "B ran during all blocks, and A was started for each",
+        [false, false] => "a new server for each block",
+    };
     let warm_up: String = result.warm_up.iter().map(|warm_up| format!("; {warm_up}")).collect();
     format!("{} alternating, {noise} of one target against itself; {kept}{warm_up}", result.blocks.len() - noise)
 }

@@ -5,10 +5,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::conclusion::Conclusion;
 use super::disk::DiskProbes;
 use super::validity::is_late;
 use super::{Metric, TargetInfo};
 use crate::stages::Pauses;
+use crate::stats::gate::Gate;
 use crate::stats::latency::Latency;
 use crate::stats::{Better, Ratio, Winner};
 
@@ -33,6 +35,18 @@ pub struct CompareResult {
     pub a: TargetInfo,
     /// B.
     pub b: TargetInfo,
+    /// The text of `--objective`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objective: Option<String>,
+    /// Whether A and B met it under the scenario's load; `None` if each block searched for the highest rate instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answers: Option<[Answer; 2]>,
+    /// The outcome of `--fail-if-worse`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate: Option<Gate>,
+    /// Each stream over time; empty if the blocks had different loads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<Course>,
     /// The servers ran during all blocks.
     pub kept: bool,
     /// The warm-up of kept servers.
@@ -76,7 +90,56 @@ pub struct CompareResult {
     pub disk: Option<DiskProbes>,
 }
 
+/// What the blocks of one side say about an objective.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Answer {
+    /// Of the records of all blocks together.
+    pub conclusion: Conclusion,
+    /// Its blocks, noise pairs included.
+    pub blocks: u32,
+    /// Those that met it alone.
+    pub blocks_met: u32,
+}
+
+/// One stream on both sides.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Course {
+    /// Its name; empty in a scenario without named streams.
+    pub stream: String,
+    /// Its load in one line.
+    pub title: String,
+    /// What its producers ask for.
+    pub durability: String,
+    /// What its topics promise on A and on B, as a target has it.
+    pub promise: [BTreeMap<String, String>; 2],
+    /// The measured phase on A and on B.
+    pub moments: [Vec<Moment>; 2],
+}
+
+/// The same seconds of all blocks of a side.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Moment {
+    /// Seconds from the start of the measured phase.
+    pub at_s: u32,
+    /// The rate at which records were due.
+    pub records_per_s: f64,
+    /// Their p50 and p99 until they were acknowledged, however few they are.
+    pub produce_ns: Option<[u64; 2]>,
+    /// The same until they were received.
+    pub e2e_ns: Option<[u64; 2]>,
+}
+
 impl CompareResult {
+    /// Whether each block searched for the highest rate that meets the objective.
+    pub(crate) fn is_search(&self) -> bool {
+        self.objective.is_some() && self.answers.is_none()
+    }
+
+    /// A and B.
+    pub(crate) fn sides(&self) -> [(Side, &TargetInfo); 2] {
+        [(Side::A, &self.a), (Side::B, &self.b)]
+    }
+
     /// The blocks in which a server made no progress or the load generator was late: a line for each reason.
     pub fn remarks(&self) -> Vec<String> {
         remarks(self.blocks.iter().chain(&self.repeated))
@@ -186,6 +249,13 @@ pub struct Row {
     pub noise: Option<Ratio>,
     /// The verdict.
     pub verdict: Winner,
+}
+
+impl Row {
+    /// Its figure after its level, if it has one.
+    pub(crate) fn label(&self) -> String {
+        self.level.map_or(self.figure.clone(), |percent| format!("{percent} %: {}", self.figure))
+    }
 }
 
 /// The capacity of the targets and the loads.

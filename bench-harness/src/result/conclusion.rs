@@ -43,4 +43,36 @@ pub struct Conclusion {
     /// What the answer does not cover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// For each stream with a latency above its limit, also if this run is too short to prove that. A comparison adds runs up.
+    #[serde(skip)]
+    pub explained: Vec<Explained>,
+}
+
+/// Where the time of one stream's latency went, or of that of all records.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Explained {
+    /// As a term has it.
+    pub stream: Option<String>,
+    /// The latency as a multiple of its limit.
+    pub excess: f64,
+    /// Its part of the conclusion's `time`.
+    pub time: Vec<String>,
+    /// The same of `hosts`.
+    pub hosts: Vec<String>,
+    /// The cause as one word.
+    pub cause: String,
+    /// The node that it points to.
+    pub node: Option<i32>,
+}
+
+impl Conclusion {
+    /// Adds the explanation of a miss. The first one gives `cause` and `node`.
+    pub(crate) fn add(&mut self, explained: &Explained) {
+        self.time.extend(explained.time.iter().cloned());
+        let hosts: Vec<String> = explained.hosts.iter().filter(|sentence| !self.hosts.contains(sentence)).cloned().collect();
+        self.hosts.extend(hosts);
+        if self.cause.is_none() {
+            (self.cause, self.node) = (Some(explained.cause.clone()), explained.node);
+        }
+    }
 }

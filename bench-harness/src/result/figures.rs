@@ -39,6 +39,10 @@ pub fn metric(latency: Latency) -> Metric {
 }
 
 impl Figures for RunResult {
+    fn figure_of(&self, stream: &str, figure: Figure) -> Result<f64, String> {
+        self.streams.get(stream).ok_or_else(|| format!("the run has nothing of the stream {stream}"))?.figure(figure)
+    }
+
     fn figure(&self, figure: Figure) -> Result<f64, String> {
         let histogram = |latency| match self.latency(metric(latency)).filter(|h| h.count() > 0) {
             Some(histogram) => Ok(histogram),
@@ -116,6 +120,23 @@ pub fn stalled_s(run: &RunResult) -> u32 {
     }
 }
 
+/// The label of a figure without the stream or the level before it.
+pub(crate) fn bare(label: &str) -> &str {
+    label.rsplit(": ").next().unwrap_or(label)
+}
+
+/// The figure with the answer of a search in a comparison.
+pub(crate) const HIGHEST_RATE: &str = "objective_met.records_per_s";
+
+/// Whether `--fail-if-worse` judges a figure: one that has `chosen` in its label, or else one of the main ones. Each further figure makes
+/// "cannot tell" likelier.
+pub(crate) fn is_gated(label: &str, chosen: Option<&str>) -> bool {
+    const RATES: [&str; 4] = ["acknowledged records/s", "received bytes MB/s", "rate records/s", HIGHEST_RATE];
+    const TIMES: [&str; 6] =
+        ["produce p50 us", "produce p99 us", "e2e p50 us", "e2e p99 us", "server CPU s/M records", "start_to_first_ack_s"];
+    chosen.map_or_else(|| RATES.contains(&bare(label)) || TIMES.contains(&bare(label)), |chosen| label.contains(chosen))
+}
+
 /// All comparable figures of a run, in the order of a report.
 pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
     let mut all = Vec::new();
@@ -147,12 +168,19 @@ pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
             }
         }
     }
+    for (stream, own) in run.streams.iter().filter(|_| run.streams.len() > 1) {
+        for (latency, (q, label)) in [Latency::Produce, Latency::E2e].into_iter().flat_map(|it| [(it, (0.5, "p50")), (it, (0.99, "p99"))]) {
+            let ns = own.figure(Figure::Quantile(latency, q)).unwrap_or_default();
+            add(format!("{stream}: {latency} {label}"), "us", ns / 1e3, Better::Lower);
+        }
+    }
     // A figure that ends in a number is one of several, and there is also their median.
     let single = |name: &str| name.rsplit_once('.').is_none_or(|(_, end)| !end.chars().all(|c| c.is_ascii_digit()));
     // These follow from the load, so neither more nor less is better.
-    let is_given = |name: &str| ["transactions.committed", "transactions.aborted", "backlog.mb", NEIGHBOUR_RECORDS_PER_S].contains(&name);
+    let is_given =
+        |name: &str| ["transactions.committed", "transactions.aborted", "backlog.mb", NEIGHBOUR_RECORDS_PER_S].contains(&bare(name));
     for (name, value) in run.figures.iter().filter(|(name, _)| single(name) && !is_given(name)) {
-        let better = if name.contains("per_s") || name == SHARE_OF_CAP { Better::Higher } else { Better::Lower };
+        let better = if bare(name).contains("per_s") || name == SHARE_OF_CAP { Better::Higher } else { Better::Lower };
         let value = if name == NEIGHBOUR_MB_PER_S { kept_by_neighbour(run).unwrap_or(*value) } else { *value };
         add(name.clone(), "", value, better);
     }
@@ -162,6 +190,9 @@ pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
             add("server CPU".into(), "s/GB", cost.server_cpu_s_per_gb.unwrap_or(0.0), Better::Lower);
             add("server CPU".into(), "s/M records", cost.server_cpu_s_per_million.unwrap_or(0.0), Better::Lower);
             add("server RSS".into(), "MB", server.rss_bytes as f64 / 1e6, Better::Lower);
+            if !moved || run.is_paced() {
+                add("server CPU".into(), "% of a core", server.cpu_percent, Better::Lower);
+            }
             if moved {
                 let calls = server.system_calls.unwrap_or(0) as f64;
                 add("server system calls".into(), "per k records", calls / cost.records as f64 * 1e3, Better::Lower);
@@ -172,7 +203,6 @@ pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
                     Better::Lower,
                 );
             } else {
-                add("server CPU".into(), "% of a core", server.cpu_percent, Better::Lower);
                 add("server waits".into(), "/s", server.voluntary_switches as f64 / cost.seconds.max(1e-9), Better::Lower);
             }
         }

@@ -95,6 +95,9 @@ pub struct RunResult {
     pub timeline: Vec<Window>,
     /// The delivery check.
     pub delivery: Delivery,
+    /// The part of each stream of a scenario with `[streams.NAME]`. Cost, stages, host and the generator's CPU belong to the whole run.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub streams: BTreeMap<String, RunResult>,
     /// Errors by kind: Kafka's error names, or `connect`, `disconnect`, `timeout`, `malformed`.
     pub errors: BTreeMap<String, u64>,
     /// What the failure of one node cost, in a scenario that has one.
@@ -171,6 +174,13 @@ pub struct TargetInfo {
     /// The same from the storing floor.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub storing_floor: Vec<StoringFloor>,
+}
+
+impl TargetInfo {
+    /// Whether it is a running server, whose host and disks are not those that were examined.
+    pub(crate) fn is_elsewhere(&self) -> bool {
+        self.pid.is_none() && self.sha256.is_none()
+    }
 }
 
 /// A part of the time line.
@@ -451,6 +461,16 @@ impl RunResult {
             Some(why) => Err(crate::error::BenchError::target(self.target.name, why)),
             None => Ok(self),
         }
+    }
+
+    /// Each stream with its name, which is empty for the only one of a scenario without named streams.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (&str, &RunResult)> + Clone {
+        self.streams.iter().map(|(name, own)| (name.as_str(), own)).chain(self.streams.is_empty().then_some(("", self)))
+    }
+
+    /// The stream of this name, or else the whole run.
+    pub(crate) fn part(&self, name: Option<&str>) -> &RunResult {
+        name.and_then(|name| self.streams.get(name)).unwrap_or(self)
     }
 
     /// The histogram of a metric in the measured phase, if there is one.

@@ -24,6 +24,12 @@ pub struct SloResult {
     pub objective: String,
     /// The answer.
     pub answer: Answer,
+    /// The records per second of the scenario as it is written, if the trials are multiples of that load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base_rate: Option<f64>,
+    /// The answer as a multiple of it, as for `--scale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub factor: Option<f64>,
     /// True if the search was interrupted.
     pub interrupted: bool,
     /// Why it ended without an answer, if the target failed.

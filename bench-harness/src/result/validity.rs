@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) const LATE: &str = "the generator was late";
 /// Part of the reason that the schedule was not kept.
 pub(crate) const UNSENT: &str = "of the schedule was sent";
+/// Ends of the reasons that no host's noise can cause.
+pub(crate) const LOST: &str = "acknowledged records are lost";
+pub(crate) const DAMAGED: &str = "records or batches are damaged";
 /// Beginning of a note about the defaults of the client whose file `-F` names.
 pub(crate) const NOTE_ON_DEFAULTS: &str = "client settings: ";
 
@@ -18,6 +21,11 @@ pub struct Validity {
     pub reasons: Vec<String>,
     /// Notes that do not make the result invalid.
     pub notes: Vec<String>,
+}
+
+/// A reason or a note with the name of its stream, if that has one.
+pub(crate) fn of_stream(name: &str, text: &str) -> String {
+    if name.is_empty() { text.to_owned() } else { format!("stream {name}: {text}") }
 }
 
 /// Whether the load generator was late.

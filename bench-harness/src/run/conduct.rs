@@ -2,15 +2,13 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::backlog::{BacklogWatch, Reading};
 use super::failure::Failing;
+use super::flow::{Flow, Flowed, Prepared};
 use super::neighbour::{NeighbourLoad, Reached};
 use super::pauses::Pausing;
 use super::setup;
@@ -24,11 +22,10 @@ use crate::cpus;
 use crate::error::BenchError;
 use crate::guard::DiskWatch;
 use crate::interrupt::{self, Flag};
-use crate::load::cells::Part;
-use crate::load::shared::{Plan, Shared};
-use crate::load::worker::{Job, Report, Worker};
+use crate::load::shared::Shared;
+use crate::result::validity::of_stream;
 use crate::result::{NodeFailure, Phase};
-use crate::scenario::Restart;
+use crate::scenario::{Acks, Restart, Scenario};
 use crate::stats::quiet::Sieve;
 use crate::stats::steady::{self, is_steady};
 use crate::target::Target;
@@ -48,7 +45,9 @@ const LEAD_NS: u64 = 100_000_000;
 /// How a run went.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    pub(super) reports: Vec<Report>,
+    /// Empty if no load threads ran.
+    pub(super) streams: Vec<Flowed>,
+    /// Of all streams together.
     pub(super) timeline: Timeline,
     pub(super) schedule_unix_ms: Option<i64>,
     pub(super) phases: Vec<Phase>,
@@ -56,7 +55,6 @@ pub(super) struct Outcome {
     pub(super) measured: (u32, u32),
     pub(super) interrupted: bool,
     pub(super) died: Option<String>,
-    pub(super) ends: Option<Vec<i64>>,
     /// CPU seconds of the generator in the measured phase.
     pub(super) cpu_s: f64,
     /// Seconds of it that each load thread ran, and waited for a CPU.
@@ -88,21 +86,14 @@ pub(super) enum Length {
     Records,
 }
 
-/// Start offsets of readers and coordinators of groups.
-#[derive(Debug, Default)]
-pub(super) struct ReaderStart {
-    pub(super) first: Vec<i64>,
-    pub(super) end: Vec<i64>,
-    pub(super) coordinators: BTreeMap<usize, SocketAddr>,
-}
-
 /// The main thread's side of a run.
 pub(super) struct Conductor<'a> {
-    pub(super) plan: Arc<Plan>,
+    scenario: &'a Scenario,
+    /// One for each stream.
+    flows: Vec<Flow>,
     pub(super) target: &'a mut dyn Target,
     pub(super) flag: &'a Flag,
     pub(super) progress: &'a mut dyn FnMut(Progress<'_>),
-    pub(super) shared: Arc<Shared>,
     /// Set if other load hosts take part.
     pub(super) cues: Option<&'a Cues>,
     pub(super) disks: Arc<DiskWatch>,
@@ -113,56 +104,56 @@ pub(super) struct Conductor<'a> {
     pub(super) pausing: Option<Pausing>,
     /// The index of the node that has named the leaders last.
     informant: Cell<usize>,
-    parts: Receiver<Part>,
-    threads: Vec<JoinHandle<std::io::Result<Report>>>,
     out: Outcome,
     shown: u32,
     phase: &'static str,
-    /// The sum of the end offsets before the load.
-    ends_before: i64,
 }
 
 impl<'a> Conductor<'a> {
-    /// Starts the load threads; they wait for the start.
+    /// Starts the load threads of all streams; they wait for the start.
     pub(super) fn new(
-        plan: Plan,
-        topology: Topology,
-        ids: Vec<(i64, i16)>,
-        places: ReaderStart,
+        scenario: &'a Scenario,
+        streams: Vec<Prepared>,
         target: &'a mut dyn Target,
         flag: &'a Flag,
         progress: &'a mut dyn FnMut(Progress<'_>),
     ) -> Result<Conductor<'a>, BenchError> {
-        let plan = Arc::new(plan);
-        let shared = Arc::new(Shared::new(now_ns(), topology));
-        let (sender, parts) = channel();
-        let mut threads = Vec::new();
-        for (i, job) in jobs(&plan, &ids, &places).into_iter().enumerate() {
-            let worker = Worker::new(Arc::clone(&plan), Arc::clone(&shared), job, sender.clone())
-                .map_err(|e| BenchError::host("setting up a load thread", e))?;
-            let builder = std::thread::Builder::new().name(format!("load-{i}"));
-            threads.push(builder.spawn(move || worker.run()).map_err(|e| BenchError::host("starting a load thread", e))?);
-        }
-        let (out, phase) = (Outcome::default(), "");
+        let start = |(number, stream): (usize, Prepared)| Flow::start(stream, number * scenario.generator.threads as usize);
         Ok(Conductor {
-            plan,
+            scenario,
+            flows: streams.into_iter().enumerate().map(start).collect::<Result<_, _>>()?,
             target,
             flag,
             progress,
-            shared,
             cues: None,
             disks: Arc::default(),
             neighbour: None,
             failing: None,
             pausing: None,
             informant: Cell::new(0),
-            parts,
-            threads,
-            out,
+            out: Outcome::default(),
             shown: 0,
-            phase,
-            ends_before: places.end.iter().sum(),
+            phase: "",
         })
+    }
+
+    /// The state of each stream. All have the same schedule.
+    fn all(&self) -> impl Iterator<Item = &Shared> {
+        self.flows.iter().map(|flow| &*flow.shared)
+    }
+
+    fn first(&self) -> &Shared {
+        &self.flows[0].shared
+    }
+
+    /// Sets a time for all streams.
+    fn tell(&self, which: fn(&Shared) -> &AtomicU64, ns: u64) {
+        self.all().for_each(|shared| which(shared).store(ns, Ordering::Relaxed));
+    }
+
+    /// Whether any stream has some of these.
+    fn has_any(&self, count: fn(&Shared) -> &AtomicUsize) -> bool {
+        self.all().any(|shared| count(shared).load(Ordering::Acquire) > 0)
     }
 
     /// Runs until the end.
@@ -171,14 +162,11 @@ impl<'a> Conductor<'a> {
             Length::Phases => self.phases(),
             Length::Records => self.until_sent(),
         });
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.all().for_each(|shared| shared.stop.store(true, Ordering::Relaxed));
         self.out.ended_ns = now_ns();
-        for thread in self.threads.drain(..) {
-            let report = thread.join().map_err(|_| BenchError::host("load thread", std::io::Error::other("panicked")))?;
-            self.out.reports.push(report.map_err(|e| BenchError::host("load thread", e))?);
-        }
-        while let Ok(part) = self.parts.try_recv() {
-            self.out.timeline.add(part);
+        self.out.down_ns = self.first().down_ns.load(Ordering::Relaxed);
+        for flow in self.flows.drain(..) {
+            self.out.streams.push(flow.end(&mut self.out.timeline)?);
         }
         let reached = self.neighbour.take().map(|neighbour| neighbour.end(self.out.measured)).transpose();
         self.out.neighbour = reached.map_err(|e| BenchError::host("the neighbour's load thread", e))?;
@@ -186,12 +174,12 @@ impl<'a> Conductor<'a> {
             self.out.failure = failing.report(&self.out.timeline, self.out.measured);
             self.out.notes.extend(failing.end(self.target).err().map(|error| error.to_string()));
         }
-        self.out.notes.extend(self.shared.refusal.get().map(|why| format!("the server refused records with {why}")));
-        self.out.down_ns = self.shared.down_ns.load(Ordering::Relaxed);
-        self.out.first_ack_ns = self.shared.first_ack_ns.load(Ordering::Relaxed);
+        let first_acks = self.out.streams.iter().map(|stream| stream.shared.first_ack_ns.load(Ordering::Relaxed));
+        self.out.first_ack_ns = first_acks.filter(|ns| *ns > 0).min().unwrap_or(0);
         match done {
             Err(BenchError::Target { target, reason }) => {
-                let errors: Vec<String> = super::verdict::errors(&self.out).iter().map(|(kind, n)| format!("{kind} {n}")).collect();
+                let errors: Vec<String> =
+                    super::verdict::errors(&self.out, &self.out.streams).iter().map(|(kind, n)| format!("{kind} {n}")).collect();
                 let reason = if errors.is_empty() { reason } else { format!("{reason} (errors: {})", errors.join(", ")) };
                 Err(BenchError::Target { target, reason })
             }
@@ -201,15 +189,15 @@ impl<'a> Conductor<'a> {
 
     /// What the load threads ran and waited so far; empty where the kernel does not count it.
     fn thread_times(&self) -> Vec<(u64, u64)> {
-        let threads = self.shared.threads.lock().unwrap_or_else(PoisonError::into_inner);
-        threads.iter().map(|thread| cpus::times(*thread)).collect::<Option<_>>().unwrap_or_default()
+        let threads = self.all().flat_map(|shared| shared.threads.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        threads.map(cpus::times).collect::<Option<_>>().unwrap_or_default()
     }
 
     /// Waits until readers and idle connections are ready, then sets the start.
     fn stand(&mut self) -> Result<(), BenchError> {
         let begun = now_ns();
-        let patience_ns = STAND_NS + STAND_EACH_NS * self.plan.scenario.consumer_count();
-        while self.shared.unready.load(Ordering::Acquire) > 0 {
+        let patience_ns = STAND_NS + STAND_EACH_NS * self.scenario.consumer_count();
+        while self.has_any(|shared| &shared.unready) {
             self.look();
             if interrupt::is_raised(self.flag) {
                 break;
@@ -217,9 +205,8 @@ impl<'a> Conductor<'a> {
             if let Some(status) = self.target.unasked_end() {
                 return Err(BenchError::target(self.target.name(), format!("the server exited ({status})")));
             }
-            if now_ns() - begun > patience_ns || self.threads.iter().any(JoinHandle::is_finished) {
-                self.shared.stop.store(true, Ordering::Relaxed);
-                let hint = match self.plan.scenario.background.connections {
+            if now_ns() - begun > patience_ns || self.flows.iter().any(Flow::has_failed) {
+                let hint = match self.scenario.background.connections {
                     0 => String::new(),
                     n => format!(" ({n} of them idle); the server may limit its connections or open files"),
                 };
@@ -228,11 +215,11 @@ impl<'a> Conductor<'a> {
             }
         }
         let cued_ns = self.cues.and_then(|cues| self.await_start(cues));
-        self.out.sieve.reading(steal_ticks(&self.plan.scenario.generator.cpus));
+        self.out.sieve.reading(steal_ticks(&self.scenario.generator.cpus));
         let start_ns = cued_ns.unwrap_or_else(|| now_ns() + LEAD_NS);
-        self.shared.start_at(start_ns);
+        self.all().for_each(|shared| shared.start_at(start_ns));
         self.out.schedule_unix_ms = Some(unix_ms() + (start_ns as i64 - now_ns() as i64) / 1_000_000);
-        self.shared.answered_ns.store(start_ns, Ordering::Relaxed);
+        self.tell(|shared| &shared.answered_ns, start_ns);
         Ok(())
     }
 
@@ -250,7 +237,7 @@ impl<'a> Conductor<'a> {
 
     /// The first measured second of a run that is warm; `None` while another load host is not.
     fn first_measured_second(&self) -> Option<u32> {
-        let own = (self.second_now() + 1).max(self.plan.scenario.warmup_s);
+        let own = (self.second_now() + 1).max(self.scenario.warmup_s);
         let Some(cues) = self.cues else { return Some(own) };
         cues.is_warm.store(true, Ordering::Relaxed);
         cues.measure_from_s.get().map(|second| own.max(*second))
@@ -258,23 +245,18 @@ impl<'a> Conductor<'a> {
 
     /// Receives the data of the load threads for a moment.
     fn look(&mut self) {
-        let until = now_ns() + LOOK.as_nanos() as u64;
-        while let Some(left) = until.checked_sub(now_ns()) {
-            match self.parts.recv_timeout(Duration::from_nanos(left)) {
-                Ok(part) => self.out.timeline.add(part),
-                Err(_) => break,
-            }
-        }
+        std::thread::sleep(LOOK);
+        self.flows.iter_mut().for_each(|flow| flow.collect(&mut self.out.timeline));
     }
 
     /// Checks the run; false if it must end immediately.
     fn turn(&mut self) -> bool {
         if let Some(neighbour) = &mut self.neighbour {
-            neighbour.follow(&self.shared);
+            neighbour.follow(&self.flows[0].shared);
         }
         self.look();
         let now = now_ns();
-        let start = self.shared.start_ns();
+        let start = self.first().start_ns();
         let second = (now.saturating_sub(start) / SECOND) as u32;
         if now >= start {
             self.read_steal(second, (now - start) % SECOND);
@@ -290,7 +272,7 @@ impl<'a> Conductor<'a> {
             self.out.interrupted = true;
             return false;
         }
-        if self.threads.iter().any(JoinHandle::is_finished) || self.neighbour.as_ref().is_some_and(NeighbourLoad::has_failed) {
+        if self.flows.iter().any(Flow::has_failed) || self.neighbour.as_ref().is_some_and(NeighbourLoad::has_failed) {
             self.out.died = Some("a load thread ended".to_string());
             return false;
         }
@@ -298,19 +280,18 @@ impl<'a> Conductor<'a> {
             self.out.died = Some(format!("the server exited ({status})"));
             return false;
         }
-        for shared in std::iter::once(&self.shared).chain(self.neighbour.as_ref().map(|neighbour| &neighbour.shared)) {
+        for shared in self.all().chain(self.neighbour.as_ref().map(|neighbour| &*neighbour.shared)) {
             if shared.stale.swap(false, Ordering::Relaxed) {
                 self.refresh(shared);
             }
         }
-        let s = &self.plan.scenario;
-        let expects_answers = s.producers.count > 0 && s.producers.acks != crate::scenario::Acks::None || !s.consumers.is_empty();
-        if s.producers.acks == crate::scenario::Acks::None && self.shared.builds_backlog.load(Ordering::Relaxed) {
-            // Nobody asks the server anything while the consumers pause.
-            self.shared.answered_ns.store(now, Ordering::Relaxed);
+        // Nobody asks the server anything while the consumers pause.
+        let is_paused = self.scenario.stream().producers.acks == Acks::None && self.first().builds_backlog.load(Ordering::Relaxed);
+        if is_paused || !self.flows.iter().any(Flow::expects_answers) {
+            self.tell(|shared| &shared.answered_ns, now);
         }
-        let silent = now.saturating_sub(self.shared.answered_ns.load(Ordering::Relaxed));
-        if expects_answers && silent > u64::from(s.generator.dead_after_s) * SECOND {
+        let silent = now.saturating_sub(self.all().map(|shared| shared.answered_ns.load(Ordering::Relaxed)).max().unwrap_or(now));
+        if silent > u64::from(self.scenario.generator.dead_after_s) * SECOND {
             self.out.died = Some(format!("no response for {} s", silent / SECOND));
             return false;
         }
@@ -323,7 +304,7 @@ impl<'a> Conductor<'a> {
         let sieve = &mut self.out.sieve;
         while sieve.readings() <= second as usize + 1 {
             let in_time = sieve.readings() == second as usize + 1 && into_ns < SECOND / 2;
-            sieve.reading(if in_time { steal_ticks(&self.plan.scenario.generator.cpus) } else { None });
+            sieve.reading(if in_time { steal_ticks(&self.scenario.generator.cpus) } else { None });
         }
     }
 
@@ -363,31 +344,31 @@ impl<'a> Conductor<'a> {
     }
 
     fn second_now(&self) -> u32 {
-        (now_ns().saturating_sub(self.shared.start_ns()) / SECOND) as u32
+        (now_ns().saturating_sub(self.first().start_ns()) / SECOND) as u32
     }
 
     fn until_sent(&mut self) -> Result<(), BenchError> {
-        while self.turn() && self.shared.producers_busy.load(Ordering::Acquire) > 0 {}
+        while self.turn() && self.has_any(|shared| &shared.producers_busy) {}
         Ok(())
     }
 
     fn phases(&mut self) -> Result<(), BenchError> {
-        let s = self.plan.scenario.clone();
-        let start = self.shared.start_ns();
+        let s = self.scenario;
+        let start = self.first().start_ns();
         let at = |second: u32| start + u64::from(second) * SECOND;
         // A backlog that is drained earlier shortens this again.
         let longest_s = s.backlog.map_or(s.duration_s, |backlog| backlog.longest_s.max(s.duration_s));
-        let copies = s.consumers.iter().map(|set| u64::from(set.copies)).sum();
+        let copies = s.stream().consumers.iter().map(|set| u64::from(set.copies)).sum();
         self.out.backlog = s.backlog.map(|backlog| BacklogWatch::new(backlog, copies));
-        self.shared.builds_backlog.store(s.backlog.is_some(), Ordering::Relaxed);
-        let set = |shared: &Shared, from: u32| {
-            shared.end_ns.store(at(from + longest_s), Ordering::Relaxed);
-            shared.measured_ns.store(at(from), Ordering::Relaxed);
+        self.first().builds_backlog.store(s.backlog.is_some(), Ordering::Relaxed);
+        let set = |conductor: &Self, from: u32| {
+            conductor.tell(|shared| &shared.end_ns, at(from + longest_s));
+            conductor.tell(|shared| &shared.measured_ns, at(from));
         };
         let mut from = s.warmup_s;
         let mut waits = s.warmup_max_s > s.warmup_s;
         if !waits {
-            set(&self.shared, from);
+            set(self, from);
         }
         let mut steady = None;
         let mut go_on = true;
@@ -411,7 +392,7 @@ impl<'a> Conductor<'a> {
                     from = first.unwrap_or(self.second_now() + 2);
                     if first.is_some() {
                         waits = false;
-                        set(&self.shared, from);
+                        set(self, from);
                     }
                 }
             }
@@ -440,15 +421,15 @@ impl<'a> Conductor<'a> {
                 go_on = self.turn();
                 if self.shown > shown_before.max(from) && self.has_just_drained(from) {
                     to = (self.second_now() + 1).max(from + s.duration_s).min(to);
-                    self.shared.end_ns.store(at(to), Ordering::Relaxed);
+                    self.tell(|shared| &shared.end_ns, at(to));
                 }
                 if self.cues.is_some_and(|cues| cues.ends_early.load(Ordering::Relaxed)) {
                     to = to.min(self.second_now() + 1);
-                    self.shared.end_ns.store(at(to), Ordering::Relaxed);
+                    self.tell(|shared| &shared.end_ns, at(to));
                 }
             }
             self.pausing.iter_mut().try_for_each(|pausing| pausing.step(self.target, None))?;
-            self.shared.builds_backlog.store(false, Ordering::Relaxed);
+            self.first().builds_backlog.store(false, Ordering::Relaxed);
             self.out.cpu_s = own_cpu() - cpu_at;
             self.out.steal_s = HostCounts::read().since(&host_at, 0.0).steal_s;
             let between = |((ran, waited), (ran_at, waited_at)): (&(u64, u64), &(u64, u64))| {
@@ -473,12 +454,11 @@ impl<'a> Conductor<'a> {
         Ok(())
     }
 
-    /// Ends a run whose server has taken no record in its first seconds, and says why.
+    /// Ends a run whose server has taken no record of a stream in its first seconds, and says why.
     fn check_refusal(&self) -> Result<(), BenchError> {
-        match self.shared.refusal.get().filter(|_| self.shown == REFUSED_FOR_S && self.out.timeline.counts(0, u32::MAX).acked == 0) {
-            Some(why) => Err(BenchError::target(self.target.bootstrap(), format!("it refuses every record with {why}"))),
-            None => Ok(()),
-        }
+        let mut unserved = self.flows.iter().filter(|flow| self.shown == REFUSED_FOR_S && flow.timeline.total.acked == 0);
+        let Some((flow, why)) = unserved.find_map(|flow| Some((flow, flow.shared.refusal.get()?))) else { return Ok(()) };
+        Err(BenchError::target(self.target.bootstrap(), of_stream(&flow.plan.stream.name, &format!("it refuses every record with {why}"))))
     }
 
     /// Follows the backlog after another second of the measured phase, which began at `from`.
@@ -491,29 +471,32 @@ impl<'a> Conductor<'a> {
             of_measured: timeline.counts(from, self.shown),
             of_last_second: timeline.counts(self.shown - 1, self.shown),
         });
-        self.shared.builds_backlog.store(!watch.is_built(), Ordering::Relaxed);
+        self.flows[0].shared.builds_backlog.store(!watch.is_built(), Ordering::Relaxed);
         watch.is_drained()
     }
 
     /// Waits for responses, then until the readers reach the end.
     fn drain(&mut self, deadline: u64) {
-        while self.shared.producers_busy.load(Ordering::Acquire) > 0 && now_ns() < deadline {
+        while self.has_any(|shared| &shared.producers_busy) && now_ns() < deadline {
             if !self.turn() {
                 return;
             }
         }
-        if self.plan.scenario.consumers.is_empty() {
+        if self.scenario.consumer_count() == 0 {
             return;
         }
         // The readers need the rest of the time.
         let stored_by = deadline - deadline.saturating_sub(now_ns()) / 4;
+        let lacks_ends = |flow: &Flow| !flow.plan.stream.consumers.is_empty() && flow.shared.end_offsets.get().is_none();
         loop {
-            let (topology, _) = self.shared.topology();
-            if let Ok(ends) = setup::offsets(&topology, -1, self.flag)
-                && (now_ns() >= stored_by || self.has_all_arrived(&ends))
-            {
-                let _ = self.shared.end_offsets.set(ends.clone());
-                self.out.ends = Some(ends);
+            for flow in self.flows.iter().filter(|flow| lacks_ends(flow)) {
+                if let Ok(ends) = setup::offsets(&flow.shared.topology().0, -1, self.flag)
+                    && (now_ns() >= stored_by || flow.has_all_arrived(&ends))
+                {
+                    let _ = flow.shared.end_offsets.set(ends);
+                }
+            }
+            if !self.flows.iter().any(lacks_ends) {
                 break;
             }
             if now_ns() >= deadline || !self.turn() {
@@ -522,7 +505,7 @@ impl<'a> Conductor<'a> {
         }
         // The threads read the offsets at their next tick.
         self.look();
-        while self.shared.readers_busy.load(Ordering::Acquire) > 0 && now_ns() < deadline && self.turn() {}
+        while self.has_any(|shared| &shared.readers_busy) && now_ns() < deadline && self.turn() {}
     }
 
     /// Its last requests would otherwise meet the deletion of their topic, or the next block of a comparison.
@@ -531,21 +514,9 @@ impl<'a> Conductor<'a> {
         }
     }
 
-    /// With acks=0 records may still be on their way when the producers are done, and would count as lost.
-    fn has_all_arrived(&self, ends: &[i64]) -> bool {
-        let s = &self.plan.scenario;
-        let sent = self.shared.sent_unasked.load(Ordering::Relaxed);
-        if s.topic.existing.is_empty() {
-            return sent == 0 || ends.iter().sum::<i64>() - self.ends_before >= sent as i64;
-        }
-        // Other producers may move the offsets too.
-        let copies: u64 = s.consumers.iter().map(|set| u64::from(set.copies)).sum();
-        self.out.timeline.counts(0, u32::MAX).received >= sent * copies
-    }
-
     fn restart(&mut self, r: Restart) -> Result<(), BenchError> {
         (self.progress)(Progress::SettingUp(if r.kill { "killing the server" } else { "stopping the server" }));
-        self.shared.down_ns.store(now_ns(), Ordering::Relaxed);
+        self.tell(|shared| &shared.down_ns, now_ns());
         if r.kill {
             self.target.kill()?
         } else {
@@ -563,32 +534,4 @@ impl<'a> Conductor<'a> {
 fn own_cpu() -> f64 {
     let (user, system) = own_cpu_seconds();
     user + system
-}
-
-/// Distributes producers, sets of readers and idle connections to the load threads.
-fn jobs(plan: &Plan, ids: &[(i64, i16)], places: &ReaderStart) -> Vec<Job> {
-    let s = &plan.scenario;
-    let threads = s.generator.threads as usize;
-    let cpu = |i: usize| s.generator.cpus.get(i % s.generator.cpus.len().max(1)).copied();
-    let empty = |i| Job { coordinators: places.coordinators.clone(), cpu: cpu(i), ..Job::default() };
-    let mut jobs: Vec<Job> = (0..threads).map(empty).collect();
-    for p in 0..s.producers.count {
-        let id = ids.get(p as usize).copied().unwrap_or((-1, -1));
-        jobs[p as usize % threads].producers.push((p, id));
-    }
-    // From the last thread on, so that one producer and one reader get different threads.
-    let mut at = threads - 1;
-    for (i, consumers) in s.consumers.iter().enumerate() {
-        for copy in 0..consumers.copies {
-            let positions = if consumers.from_start { &places.first } else { &places.end };
-            for part in 0..consumers.threads {
-                jobs[at].readers.push((i, copy, part, positions.clone(), places.end.clone()));
-                at = at.checked_sub(1).unwrap_or(threads - 1);
-            }
-        }
-    }
-    for i in 0..s.background.connections as usize {
-        jobs[i % threads].idle += 1;
-    }
-    jobs
 }

@@ -45,11 +45,11 @@ pub(super) fn check(scenario: &Scenario, target: &dyn Target) -> Result<(), Benc
 /// Records of the preload: each producer writes as many.
 fn preloaded(scenario: &Scenario) -> u64 {
     let records = scenario.preload.map_or(0, |preload| preload.bytes).div_ceil(record_bytes(scenario));
-    records.next_multiple_of(u64::from(scenario.producers.count.max(1)))
+    records.next_multiple_of(u64::from(scenario.stream().producers.count.max(1)))
 }
 
 fn record_bytes(scenario: &Scenario) -> u64 {
-    u64::from(scenario.producers.value_bytes + scenario.producers.key_bytes)
+    u64::from(scenario.stream().producers.value_bytes + scenario.stream().producers.key_bytes)
 }
 
 impl Run<'_> {
@@ -112,7 +112,7 @@ impl Counted {
     pub(super) fn fill(self, scenario: &Scenario, result: &mut RunResult) {
         let Counted { report: Report { records, seconds, figures, cpu_s, busiest_thread }, wanted, stored } = self;
         let bytes = records.saturating_mul(record_bytes(scenario));
-        let scheduled = scenario.load.rate.map_or(wanted, |rate| (rate * seconds) as u64);
+        let scheduled = scenario.stream().load.rate.map_or(wanted, |rate| (rate * seconds) as u64);
         result.measured.counts = if scenario.tool.as_ref().is_some_and(|tool| !tool.program.produces()) {
             Counts { received: records, received_bytes: bytes, ..Counts::default() }
         } else {

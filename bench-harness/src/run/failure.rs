@@ -101,7 +101,7 @@ mod tests {
         for second in 0..30 {
             let mut recorder = Recorder::default();
             recorder.record([(1, 9 * SECOND), (10, 3_500_000_000)].iter().find(|(at, _)| *at == second).map_or(1_000, |slow| slow.1), 1);
-            timeline.add(Part { second, latency: vec![(Metric::ProduceResponse, recorder.take().unwrap())], ..Part::default() });
+            timeline.add(&Part { second, latency: vec![(Metric::ProduceResponse, recorder.take().unwrap())], ..Part::default() });
         }
         let restart = Restart { at_s: 5, kill: true, freeze: false, node: Some(1), down_ms: 0 };
         for (back_s, seconds) in [(None, [5, 5, 15]), (Some(11), [5, 5, 15]), (Some(20), [5, 11, 9]), (Some(40), [5, 20, 0])] {

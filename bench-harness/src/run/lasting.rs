@@ -14,7 +14,7 @@ use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::load::worker::{group_of_topic, transactional_id};
-use crate::scenario::{Assignment, GroupProtocol, Scenario};
+use crate::scenario::{Assignment, GroupProtocol, Scenario, Stream};
 use crate::target::{Target, contact};
 
 /// Time limit until a coordinator is ready for a transactional id.
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The scenario with the partitions that its existing topics have.
 pub(super) fn fit(scenario: &Scenario, target: &mut dyn Target, flag: &Flag) -> Result<Scenario, BenchError> {
     let name = target.bootstrap();
-    let topics = &scenario.topic.existing;
+    let topics = &scenario.stream().topic.existing;
     let counts = contact::connect(target, flag)?.0.partition_counts(topics).map_err(|error| contact::failed(&name, flag, error))?;
     let missing: Vec<&str> = topics.iter().zip(&counts).filter(|(_, count)| count.is_none()).map(|(topic, _)| topic.as_str()).collect();
     if !missing.is_empty() {
@@ -37,13 +37,13 @@ pub(super) fn fit(scenario: &Scenario, target: &mut dyn Target, flag: &Flag) -> 
     scenario.with_partitions(counts.into_iter().flatten().collect()).map_err(BenchError::Config)
 }
 
-/// Refuses a server that lacks an API which the scenario needs.
-pub(super) fn check_apis(scenario: &Scenario, admin: &Admin, name: &str) -> Result<(), BenchError> {
+/// Refuses a server that lacks an API which the stream needs.
+pub(super) fn check_apis(stream: &Stream, admin: &Admin, name: &str) -> Result<(), BenchError> {
     let lacks = |api: ApiKey| admin.versions().of(api).is_none();
-    if scenario.producers.transactions.is_some() && (lacks(ApiKey::AddPartitionsToTxn) || lacks(ApiKey::EndTxn)) {
+    if stream.producers.transactions.is_some() && (lacks(ApiKey::AddPartitionsToTxn) || lacks(ApiKey::EndTxn)) {
         return Err(BenchError::target(name, "it has no transactions"));
     }
-    if scenario.consumers.iter().any(|set| set.protocol == GroupProtocol::Consumer) && lacks(ApiKey::ConsumerGroupHeartbeat) {
+    if stream.consumers.iter().any(|set| set.protocol == GroupProtocol::Consumer) && lacks(ApiKey::ConsumerGroupHeartbeat) {
         return Err(BenchError::target(name, "it does not have the new consumer protocol (KIP-848); Kafka has it from 4.0 on"));
     }
     Ok(())
@@ -108,29 +108,29 @@ pub(super) struct Transactional {
     pub(super) coordinator: SocketAddr,
 }
 
-/// Starts the transactional producers; none if the scenario has no transactions.
-pub(super) fn start_transactional(scenario: &Scenario, run_id: u32, topology: &Topology, flag: &Flag) -> io::Result<Vec<Transactional>> {
-    let Some(config) = scenario.producers.transactions else { return Ok(Vec::new()) };
+/// Starts the transactional producers; none if the stream has no transactions.
+pub(super) fn start_transactional(stream: &Stream, run_id: u32, topology: &Topology, flag: &Flag) -> io::Result<Vec<Transactional>> {
+    let Some(config) = stream.producers.transactions else { return Ok(Vec::new()) };
     let mut nodes = Nodes { topology, open: BTreeMap::new(), flag: Some(flag), patience: READY_WAIT };
-    (0..scenario.producers.count).map(|producer| nodes.init_transactions(&transactional_id(run_id, producer), config.timeout_ms)).collect()
+    (0..stream.producers.count).map(|producer| nodes.init_transactions(&transactional_id(run_id, producer), config.timeout_ms)).collect()
 }
 
 /// Removes what would disturb the other users of topics that stay: open transactions hold their readers up, and the run's groups would
 /// show a growing lag. Returns notes about what is left.
-pub(super) fn tidy(scenario: &Scenario, run_id: u32, topology: &Topology, flag: &Flag) -> Vec<String> {
+pub(super) fn tidy(stream: &Stream, run_id: u32, topology: &Topology, flag: &Flag) -> Vec<String> {
     let patience = if interrupt::is_raised(flag) { HURRIED_WAIT } else { TIDY_WAIT };
     let mut nodes = Nodes { topology, open: BTreeMap::new(), flag: None, patience };
-    let is_existing = !scenario.topic.existing.is_empty();
+    let is_existing = !stream.topic.existing.is_empty();
     let mut notes = Vec::new();
-    if let Some(config) = scenario.producers.transactions.filter(|_| is_existing || scenario.topic.keep) {
+    if let Some(config) = stream.producers.transactions.filter(|_| is_existing || stream.topic.keep) {
         let abort = |producer| nodes.init_transactions(&transactional_id(run_id, producer), config.timeout_ms).map(drop);
-        if let Err(error) = (0..scenario.producers.count).try_for_each(abort) {
+        if let Err(error) = (0..stream.producers.count).try_for_each(abort) {
             notes.push(format!("a transaction of this run may stay open for {} s: {error}", config.timeout_ms / 1_000));
         }
     }
     let mut groups = Vec::new();
-    for set in scenario.consumers.iter().filter(|set| is_existing && set.assignment != Assignment::Manual) {
-        let topics: Vec<Option<u32>> = if set.per_topic { (0..scenario.topic.count).map(Some).collect() } else { vec![None] };
+    for set in stream.consumers.iter().filter(|set| is_existing && set.assignment != Assignment::Manual) {
+        let topics: Vec<Option<u32>> = if set.per_topic { (0..stream.topic.count).map(Some).collect() } else { vec![None] };
         groups.extend((0..set.copies).flat_map(|copy| topics.iter().map(move |topic| group_of_topic(run_id, &set.name, copy, *topic))));
     }
     let delete = |group: &String| {

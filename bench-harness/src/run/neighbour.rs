@@ -52,13 +52,13 @@ impl Run<'_> {
         let name = self.target.bootstrap();
         let topics = [self.neighbour_topic()];
         self.found.topics.extend_from_slice(&topics);
-        let topic = &scenario.topic;
+        let topic = &scenario.stream().topic;
         let created = admin.create_topics(&topics, topic.partitions, topic.replication, &topic.config, &[]);
         created.map_err(|error| contact::failed(&name, self.flag, error))?;
         let topology = setup::await_leaders(admin, &topics, topic, &name, self.flag)?;
         // New leaders may not be ready yet and would respond with errors.
         setup::offsets_patiently(&topology, -1, &name, self.flag)?;
-        let plan = Plan::new(&scenario, self.run_id, None, u64::MAX);
+        let plan = Plan::new(&scenario, 0, self.run_id, None, u64::MAX);
         NeighbourLoad::start(asked, plan, topology).map_err(|error| BenchError::host("starting the neighbour's load thread", error))
     }
 }
@@ -88,7 +88,7 @@ impl NeighbourLoad {
 
     fn collect(&mut self) {
         for part in self.parts.try_iter() {
-            self.timeline.add(Part { latency: Vec::new(), ..part });
+            self.timeline.add(&Part { latency: Vec::new(), ..part });
         }
     }
 

@@ -53,6 +53,8 @@ pub struct Around {
     pub asks_nodes: bool,
     /// What the run is judged by.
     pub objective: Option<Objective>,
+    /// Another target gets the same load, so the number of partitions must not follow this one's nodes.
+    pub is_compared: bool,
 }
 
 impl Default for Around {
@@ -65,6 +67,7 @@ impl Default for Around {
             disk: None,
             asks_nodes: false,
             objective: None,
+            is_compared: false,
         }
     }
 }
@@ -136,7 +139,7 @@ pub(crate) fn observe(
     let count_calls = around.count_calls;
     // A scenario of starts has no requests to speak of.
     let asks_nodes = around.asks_nodes && scenario.start_up.is_none();
-    let spread = match (&around.objective, around.asks_nodes || cues.is_some()) {
+    let spread = match (&around.objective, around.asks_nodes && !around.is_compared || cues.is_some()) {
         (_, false) => Spread::Not,
         (None, true) => Spread::Nodes,
         (Some(_), true) => Spread::Shards,

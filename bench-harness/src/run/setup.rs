@@ -15,7 +15,7 @@ use crate::client::topology::Topology;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag, pause};
 use crate::load::worker::group_name;
-use crate::scenario::{Assignment, Scenario, Topic};
+use crate::scenario::{Assignment, Scenario, Stream, Topic};
 use crate::target::Target;
 use crate::target::contact::{connect, failed, is_final};
 
@@ -71,11 +71,11 @@ impl Reach {
     }
 }
 
-/// Creates the topics of a run and waits until every partition has a leader. Each name is added to `created` before its request, so that
-/// the topic can always be deleted.
+/// Creates the topics of a stream and waits until every partition has a leader. Each name is added to `created` before its request, so
+/// that the topic can always be deleted. `idle_partitions` get a topic of their own.
 pub(super) fn create_topics(
     admin: &mut Admin,
-    scenario: &Scenario,
+    (stream, idle_partitions): (&Stream, u32),
     reach: &Reach,
     run_id: u32,
     created: &mut Vec<String>,
@@ -83,11 +83,12 @@ pub(super) fn create_topics(
     flag: &AtomicBool,
 ) -> Result<Topology, BenchError> {
     let fail = |e: std::io::Error| failed(name, flag, e);
-    let t = &scenario.topic;
+    let t = &stream.topic;
     let new_count = if t.existing.is_empty() { t.count } else { 0 };
-    let new: Vec<String> = (0..new_count).map(|i| format!("coreline-bench-{run_id:08x}-{i}")).collect();
+    let label = if stream.name.is_empty() { String::new() } else { format!("{}-", stream.name) };
+    let new: Vec<String> = (0..new_count).map(|i| format!("coreline-bench-{run_id:08x}-{label}{i}")).collect();
     // Only these are ever deleted.
-    created.extend_from_slice(&new);
+    created.extend(new.iter().filter(|_| !t.keep).cloned());
     let topics = [&new[..], &t.existing].concat();
     let placed = new.first().map_or(Ok(Vec::new()), |first| reach.place(admin, first, t)).map_err(fail)?;
     admin.create_topics(&new, t.partitions, t.replication, &t.config, &placed).map_err(|e| match e.kind() {
@@ -99,10 +100,10 @@ pub(super) fn create_topics(
         }
         _ => fail(e),
     })?;
-    if scenario.background.partitions > 0 {
+    if idle_partitions > 0 {
         let idle = format!("coreline-bench-{run_id:08x}-background");
         created.push(idle.clone());
-        admin.create_topics(&[idle], scenario.background.partitions, t.replication, &BTreeMap::new(), &[]).map_err(fail)?;
+        admin.create_topics(&[idle], idle_partitions, t.replication, &BTreeMap::new(), &[]).map_err(fail)?;
     }
     let topology = await_leaders(admin, &topics, t, name, flag)?;
     let led = topology.led();
@@ -166,13 +167,13 @@ fn patiently<T>(name: &str, flag: &AtomicBool, mut request: impl FnMut() -> std:
 /// The coordinator of each consumer group, by the consumers' index. Retries until there is one.
 pub(super) fn coordinators(
     admin: &mut Admin,
-    scenario: &Scenario,
+    stream: &Stream,
     run_id: u32,
     name: &str,
     flag: &AtomicBool,
 ) -> Result<BTreeMap<usize, SocketAddr>, BenchError> {
     let mut found = BTreeMap::new();
-    for (i, consumers) in scenario.consumers.iter().enumerate().filter(|(_, c)| c.assignment != Assignment::Manual) {
+    for (i, consumers) in stream.consumers.iter().enumerate().filter(|(_, c)| c.assignment != Assignment::Manual) {
         for copy in (0..consumers.copies).filter(|_| consumers.assignment == Assignment::Share) {
             admin
                 .prepare_share_group(&group_name(run_id, &consumers.name, copy), consumers.record_limit)
@@ -232,7 +233,7 @@ pub(super) fn raise_file_limit(wanted: u64) -> Result<(), BenchError> {
 
 /// Refuses more clients than this host has ports for, before it creates their topics.
 pub(super) fn check_ports(admin: &mut Admin, scenario: &Scenario, name: &str, flag: &AtomicBool) -> Result<(), BenchError> {
-    let needed = u64::from(scenario.producers.count) + scenario.consumer_count();
+    let needed = scenario.producer_count() + scenario.consumer_count();
     let Some(ports) = local_ports().filter(|ports| needed > *ports) else { return Ok(()) };
     // A port serves one connection to each broker.
     let topology = admin.topology(&[], 1, &Topology::default()).map_err(|error| failed(name, flag, error))?;

@@ -46,29 +46,33 @@ impl Run<'_> {
         Ok(topology.map_err(|error| contact::failed(&self.target.bootstrap(), self.flag, error))?.nodes.len())
     }
 
-    /// Creates the topics, and returns the scenario too if they have more partitions than it says.
-    pub(super) fn create_topics(&mut self, admin: &mut Admin, spread: Spread) -> Result<(Topology, Option<Scenario>), BenchError> {
+    /// Creates the topics of each stream, and returns the scenario too if they have more partitions than it says.
+    pub(super) fn create_topics(&mut self, admin: &mut Admin, spread: Spread) -> Result<(Vec<Topology>, Option<Scenario>), BenchError> {
         let reach = setup::Reach::of(admin, self.target, self.flag)?;
         self.found
             .notes
             .extend(reach.others.iter().map(|(node, why)| format!("node {node} is left out, because it cannot be reached: {why}")));
-        let (topology, scenario) = self.create_within(admin, spread, &reach)?;
-        Ok((Topology { avoided: reach.others.into_keys().collect(), ..topology }, scenario))
+        let s = self.scenario;
+        let (mut topologies, scenario) = if spread == Spread::Not || !s.stream().topic.may_spread || s.is_counted() || s.start_up.is_some()
+        {
+            ((0..s.streams.len()).map(|number| self.create(admin, s, number, &reach)).collect::<Result<_, _>>()?, None)
+        } else {
+            self.create_spread(admin, spread, &reach).map(|(topology, scenario)| (vec![topology], Some(scenario)))?
+        };
+        topologies.iter_mut().for_each(|topology: &mut Topology| topology.avoided = reach.others.keys().copied().collect());
+        Ok((topologies, scenario))
     }
 
-    fn create_within(
-        &mut self,
-        admin: &mut Admin,
-        spread: Spread,
-        reach: &setup::Reach,
-    ) -> Result<(Topology, Option<Scenario>), BenchError> {
+    fn create(&mut self, admin: &mut Admin, scenario: &Scenario, number: usize, reach: &setup::Reach) -> Result<Topology, BenchError> {
+        let wanted = (&scenario.streams[number], if number == 0 { scenario.background.partitions } else { 0 });
+        setup::create_topics(admin, wanted, reach, self.run_id, &mut self.found.topics, &self.target.bootstrap(), self.flag)
+    }
+
+    fn create_spread(&mut self, admin: &mut Admin, spread: Spread, reach: &setup::Reach) -> Result<(Topology, Scenario), BenchError> {
         let (name, s) = (self.target.bootstrap(), self.scenario);
-        if spread == Spread::Not || !s.topic.may_spread || s.is_counted() || s.start_up.is_some() {
-            return Ok((setup::create_topics(admin, s, reach, self.run_id, &mut self.found.topics, &name, self.flag)?, None));
-        }
         let per_node = if spread == Spread::Shards { shards_or_disks(admin).clamp(1, PER_NODE_MAX) } else { 1 };
         let mut s = s.spread_over((self.count_nodes(admin)?.saturating_sub(reach.others.len()).max(1) * per_node) as u32);
-        let mut topology = setup::create_topics(admin, &s, reach, self.run_id, &mut self.found.topics, &name, self.flag)?;
+        let mut topology = self.create(admin, &s, 0, reach)?;
         // A drained node would not lead its partition, which would only double the load of another.
         let spared = admin.members().map(|members| members.spared).unwrap_or_default();
         let is_wanted = |node: &i32| !reach.others.contains_key(node) && !spared.drained.contains(node) && !spared.sick.contains(node);
@@ -76,12 +80,12 @@ impl Run<'_> {
         for (node, _) in topology.led().into_iter().filter(|(node, led)| *led == 0 && is_wanted(node)) {
             let topic = &topology.topics[0];
             match admin.layout(topic).and_then(|layout| admin.add_partition(topic, &layout, node)) {
-                Ok(()) => s = s.spread_over(s.topic.partitions + 1),
+                Ok(()) => s = s.spread_over(s.stream().topic.partitions + 1),
                 Err(error) => self.found.notes.push(format!("node {node} got no partition to lead: {error}")),
             }
-            topology = setup::await_leaders(admin, &topology.topics, &s.topic, &name, self.flag)?;
+            topology = setup::await_leaders(admin, &topology.topics, &s.stream().topic, &name, self.flag)?;
         }
-        Ok((topology, Some(s)))
+        Ok((topology, s))
     }
 }
 

@@ -80,7 +80,7 @@ pub(super) fn measure(
 fn first_ack(scenario: &Scenario, topology: &Topology, address: SocketAddr, number: u32, flag: &Flag) -> io::Result<()> {
     let mut admin = Admin::connect(address, topology.tls.as_ref(), flag)?;
     let version = topology.versions.of(ApiKey::Produce).map_or_else(|| admin.version(ApiKey::Produce), Ok)?;
-    let mut template = Template::new(&scenario.producers);
+    let mut template = Template::new(&scenario.stream().producers);
     let now = now_ns();
     template.fill(&Fill {
         records: 1,
@@ -96,7 +96,7 @@ fn first_ack(scenario: &Scenario, topology: &Topology, address: SocketAddr, numb
     });
     let batch = template.batch(1);
     let mut request = Vec::new();
-    produce::head(None, &mut request, version, 1, scenario.producers.acks.code(), 10_000, 1);
+    produce::head(None, &mut request, version, 1, scenario.stream().producers.acks.code(), 10_000, 1);
     produce::topic(&mut request, version, &topology.topics[0], topology.id(0), 1);
     produce::partition(&mut request, version, 0, batch.len());
     request.extend_from_slice(batch);

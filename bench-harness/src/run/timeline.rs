@@ -15,18 +15,21 @@ pub(super) struct Timeline {
     pub(super) measured_from: Option<u32>,
     /// The records of the measured seconds.
     pub(super) nodes: ByNode,
+    /// Of all seconds.
+    pub(super) total: Counts,
 }
 
 impl Timeline {
     /// Adds a part.
-    pub(super) fn add(&mut self, part: Part) {
+    pub(super) fn add(&mut self, part: &Part) {
         if self.measured_from.is_some_and(|from| part.second >= from) {
             add_nodes(&mut self.nodes, &part.nodes);
         }
         let (counts, latency) = self.seconds.entry(part.second).or_default();
         counts.add(&part.counts);
-        for (metric, some) in part.latency {
-            latency.entry(metric).or_default().merge(&some);
+        self.total.add(&part.counts);
+        for (metric, some) in &part.latency {
+            latency.entry(*metric).or_default().merge(some);
         }
     }
 

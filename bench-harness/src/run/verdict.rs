@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 
 use super::backlog::BacklogWatch;
 use super::conduct::Outcome;
+use super::flow::Flowed;
 use super::neighbour::Reached;
 use crate::clock::own_cpu_seconds;
 use crate::load::delivery::Sent;
 use crate::load::reader::ReaderSet;
-use crate::load::shared::Plan;
 use crate::objective::{percent, share_percent};
-use crate::result::validity::{LATE, UNSENT};
-use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, Validity, is_bound};
-use crate::scenario::{Acks, Scenario};
+use crate::result::validity::{DAMAGED, LATE, LOST, UNSENT};
+use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, RunResult, Validity, is_bound};
+use crate::scenario::{Acks, Scenario, Stream};
 use crate::stats::quiet::Quiet;
 
 /// The records of every strand: first those of the run, then those of the preload.
-pub(super) fn strands(plan: &Plan, outcome: &Outcome, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
-    let all = plan.scenario.partitions_per_producer() as usize;
+pub(super) fn strands(Flowed { plan, reports, .. }: &Flowed, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
+    let all = plan.stream.partitions_per_producer() as usize;
     let mut sent = vec![Sent::default(); plan.strands()];
     let mut delivery = Delivery::default();
-    for (index, strands, unanswered) in outcome.reports.iter().flat_map(|r| &r.producers) {
+    for (index, strands, unanswered) in reports.iter().flat_map(|r| &r.producers) {
         delivery.unanswered += unanswered;
         for (i, s) in strands.iter().enumerate() {
             sent[*index as usize * all + i] = s.clone();
@@ -35,27 +35,30 @@ pub(super) fn strands(plan: &Plan, outcome: &Outcome, preload: Vec<Sent>) -> (Ve
 }
 
 /// The sets of readers by name, each with its parts.
-pub(super) fn sets(outcome: &Outcome) -> BTreeMap<&str, Vec<&ReaderSet>> {
+pub(super) fn sets(flowed: &Flowed) -> BTreeMap<&str, Vec<&ReaderSet>> {
     let mut sets: BTreeMap<&str, Vec<&ReaderSet>> = BTreeMap::new();
-    for part in outcome.reports.iter().flat_map(|report| &report.readers) {
+    for part in flowed.reports.iter().flat_map(|report| &report.readers) {
         sets.entry(&part.name).or_default().push(part);
     }
     sets
 }
 
 /// The delivery check of every set of readers.
-pub(super) fn delivery(plan: &Plan, outcome: &Outcome, sent: &[Sent], delivery: &mut Delivery) {
-    let p = &plan.scenario.producers;
+pub(super) fn delivery(flowed: &Flowed, preload: Vec<Sent>) -> Delivery {
+    let (sent, mut delivery) = strands(flowed, preload);
+    let (plan, sent) = (&flowed.plan, &sent);
+    let p = &plan.stream.producers;
     let verdict = |parts: Vec<&_>| {
-        let set = ReaderSet::finish(&parts, sent, plan.strands(), outcome.ends.as_deref(), p.idempotent || !p.retries);
+        let set = ReaderSet::finish(&parts, sent, plan.strands(), flowed.ends.as_deref(), p.idempotent || !p.retries);
         ConsumerDelivery { losses: if set.lost > 0 && set.caught_up { ReaderSet::losses(&parts, sent, plan) } else { Vec::new() }, ..set }
     };
-    delivery.consumers = sets(outcome).into_values().map(verdict).collect();
+    delivery.consumers = sets(flowed).into_values().map(verdict).collect();
     delivery.verified = p.count > 0 && delivery.consumers.iter().any(|c| c.caught_up);
+    delivery
 }
 
 /// How the load generator performed.
-pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outcome, quiet: Option<Quiet>) -> GeneratorCheck {
+pub(super) fn generator(scenario: &Scenario, stream: &Stream, measured: &Measured, outcome: &Outcome) -> GeneratorCheck {
     let (threads, steal_s) = (&outcome.threads, outcome.steal_s);
     let g = &scenario.generator;
     let (cpu_user_s, cpu_system_s) = own_cpu_seconds();
@@ -65,17 +68,16 @@ pub(super) fn generator(scenario: &Scenario, measured: &Measured, outcome: &Outc
     let (bytes, records) = (c.acked_bytes + c.received_bytes, c.acked + c.received);
     GeneratorCheck {
         late_limit_us: g.late_limit_us,
-        sent_share: sent_share(scenario, measured),
+        sent_share: sent_share(stream, measured),
         cpu_user_s,
         cpu_system_s,
         cpu_s_per_gb: (bytes > 0).then(|| measured.generator_cpu_s / bytes as f64 * 1e9),
         cpu_s_per_million: (records > 0).then(|| measured.generator_cpu_s / records as f64 * 1e6),
-        threads: g.threads,
+        threads: g.threads * scenario.streams.len() as u32,
         spin_us: g.spin_us,
         busiest_thread: threads.iter().map(|(ran, _)| ran / measured.seconds).filter(|share| share.is_finite()).reduce(f64::max),
         steal_s,
         waited_for_cpu_s: (!threads.is_empty()).then(|| threads.iter().map(|(_, waited)| waited).sum()),
-        quiet,
         ..GeneratorCheck::of_lateness(measured)
     }
 }
@@ -93,21 +95,23 @@ pub(super) fn quiet(outcome: &mut Outcome) -> Option<Quiet> {
     sieve.finish(1_000).filter(|_| timed)
 }
 
-fn sent_share(scenario: &Scenario, measured: &Measured) -> f64 {
+fn sent_share(stream: &Stream, measured: &Measured) -> f64 {
     let Counts { scheduled, sent, .. } = measured.counts;
-    if scenario.load.rate.is_none() || scheduled == 0 {
+    if stream.load.rate.is_none() || scheduled == 0 {
         return 1.0;
     }
     let share = sent as f64 / scheduled as f64;
     // The last records linger beyond the measured phase, whatever the server does.
-    let lingering = scenario.producers.linger_ms / 1e3 / measured.seconds;
-    (share + lingering).min(1.0).max(share)
+    let lingering = stream.producers.linger_ms / 1e3 / measured.seconds;
+    // So may one round of each producer, which is much of a thin stream.
+    let round = stream.producers.batches.as_ref().map_or(0.0, |batches| batches.at_once * batches.mean_records());
+    (share + lingering + round * f64::from(stream.producers.count) / scheduled as f64).min(1.0).max(share)
 }
 
-/// Errors of all threads by kind.
-pub(super) fn errors(outcome: &Outcome) -> BTreeMap<String, u64> {
+/// Errors by kind, of the preload and of these streams.
+pub(super) fn errors(outcome: &Outcome, streams: &[Flowed]) -> BTreeMap<String, u64> {
     let mut all = outcome.preload_errors.clone();
-    for (kind, count) in outcome.reports.iter().flat_map(|r| &r.errors) {
+    for (kind, count) in streams.iter().flat_map(|stream| &stream.reports).flat_map(|r| &r.errors) {
         *all.entry((*kind).to_string()).or_insert(0) += count;
     }
     all
@@ -129,17 +133,9 @@ fn own_part(generator: &GeneratorCheck) -> String {
         .map_or(String::new(), |us| format!("; at most {us:.0} us of it at p99 are its own work, the rest is waiting for a CPU"))
 }
 
-/// Whether the result is valid.
-pub(super) fn judge(
-    scenario: &Scenario,
-    outcome: &Outcome,
-    measured: &Measured,
-    delivery: &Delivery,
-    generator: &GeneratorCheck,
-    errors: &BTreeMap<String, u64>,
-) -> Validity {
-    let mut v = Validity { valid: true, reasons: Vec::new(), notes: outcome.notes.clone() };
-    let p = &scenario.producers;
+/// What speaks against a run, whatever its streams did.
+pub(super) fn of_run(outcome: &Outcome, generator: &GeneratorCheck) -> Validity {
+    let mut v = Validity { notes: outcome.notes.clone(), ..Validity::default() };
     if outcome.interrupted {
         v.reasons.push("interrupted: the result is incomplete".to_string());
     }
@@ -154,6 +150,21 @@ pub(super) fn judge(
             own_part(generator) + &waited(generator)
         ));
     }
+    if !outcome.interrupted && outcome.died.is_none() {
+        v.reasons.extend(outcome.backlog.as_ref().and_then(BacklogWatch::complaint));
+        v.reasons.extend(outcome.neighbour.as_ref().and_then(Reached::complaint));
+    }
+    v.notes.extend(outcome.neighbour.as_ref().and_then(Reached::note));
+    if outcome.phases.first().is_some_and(|phase| phase.steady == Some(false)) {
+        v.notes.push("throughput or p99 still drifted at the end of the warm-up".to_string());
+    }
+    v
+}
+
+/// What speaks against the result of one stream.
+pub(super) fn of_stream(scenario: &Scenario, stream: &Stream, result: &RunResult) -> Validity {
+    let RunResult { measured, delivery, generator, errors, .. } = result;
+    let (mut v, p) = (Validity::default(), &stream.producers);
     if generator.sent_share < scenario.generator.sent_share_min {
         v.reasons.push(format!(
             "only {} % {UNSENT}, {} % are required; {}",
@@ -166,7 +177,7 @@ pub(super) fn judge(
             }
         ));
     }
-    if (scenario.load.rate.is_none() || generator.sent_share < scenario.generator.sent_share_min) && is_bound(generator) {
+    if (stream.load.rate.is_none() || generator.sent_share < scenario.generator.sent_share_min) && is_bound(generator) {
         v.notes.push(format!(
             "the busiest load thread was busy {:.0} % of the time: the load generator may be the bottleneck (generator.threads){}",
             generator.busiest_thread.unwrap_or(0.0) * 100.0,
@@ -174,7 +185,9 @@ pub(super) fn judge(
         ));
     }
     if p.count > 0 && measured.counts.acked == 0 {
-        v.reasons.push("no record was acknowledged in the measured phase".to_string());
+        // One of many streams may have nothing to send in a short run.
+        let list = if measured.counts.scheduled == 0 && scenario.streams.len() > 1 { &mut v.notes } else { &mut v.reasons };
+        list.push("no record was acknowledged in the measured phase".to_string());
     }
     if delivery.failed > 0 && scenario.restart.is_none() {
         v.reasons.push(format!("{} records were given up", delivery.failed));
@@ -182,18 +195,9 @@ pub(super) fn judge(
     if delivery.unanswered > 0 && p.acks != Acks::None {
         v.reasons.push(format!("{} records had no response when the run ended", delivery.unanswered));
     }
-    if !outcome.interrupted && outcome.died.is_none() {
-        v.reasons.extend(outcome.backlog.as_ref().and_then(BacklogWatch::complaint));
-        v.reasons.extend(outcome.neighbour.as_ref().and_then(Reached::complaint));
-    }
-    v.notes.extend(outcome.neighbour.as_ref().and_then(Reached::note));
     for c in &delivery.consumers {
         let n = &c.name;
-        for (count, what) in [
-            (c.lost, "acknowledged records are lost"),
-            (c.corrupt, "records or batches are damaged"),
-            (c.aborted, "records of aborted transactions were delivered"),
-        ] {
+        for (count, what) in [(c.lost, LOST), (c.corrupt, DAMAGED), (c.aborted, "records of aborted transactions were delivered")] {
             if count > 0 {
                 v.reasons.push(format!("{n}: {count} {what}"));
             }
@@ -213,8 +217,8 @@ pub(super) fn judge(
         if c.overflowed {
             v.reasons.push(format!("{n}: too many gaps to remember all; the counts are lower bounds"));
         }
-        if !c.caught_up && p.count > 0 && !outcome.interrupted {
-            let late = scenario.consumers.iter().any(|s| s.start_at_s > 0 && n.starts_with(&s.name));
+        if !c.caught_up && p.count > 0 && !result.interrupted {
+            let late = stream.consumers.iter().any(|s| s.start_at_s > 0 && n.starts_with(&s.name));
             let list = if late { &mut v.notes } else { &mut v.reasons };
             list.push(format!("{n}: did not read everything in time; delivery is not verified"));
         }
@@ -229,16 +233,12 @@ pub(super) fn judge(
         let list: Vec<String> = errors.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
         v.notes.push(format!("errors during the run: {}", list.join(", ")));
     }
-    if outcome.phases.first().is_some_and(|phase| phase.steady == Some(false)) {
-        v.notes.push("throughput or p99 still drifted at the end of the warm-up".to_string());
-    }
-    v.valid = v.reasons.is_empty();
     v
 }
 
 /// The guarantee of an acknowledgement, for people.
-pub(super) fn durability(scenario: &Scenario) -> String {
-    let p = &scenario.producers;
+pub(super) fn durability(stream: &Stream) -> String {
+    let p = &stream.producers;
     let acks = match p.acks {
         Acks::None => "acks=0: no acknowledgement",
         Acks::Leader => "acks=1: stored on the leader, flushed as the server is configured",
@@ -250,8 +250,8 @@ pub(super) fn durability(scenario: &Scenario) -> String {
         (true, false) => "retries, not idempotent (at least once)",
         (false, _) => "no retries (at most once)",
     };
-    let settings: Vec<String> = scenario.topic.config.iter().map(|(k, v)| format!("{k}={v}")).collect();
-    let unset = if scenario.topic.existing.is_empty() { "the server's defaults" } else { "those of the existing topics" };
+    let settings: Vec<String> = stream.topic.config.iter().map(|(k, v)| format!("{k}={v}")).collect();
+    let unset = if stream.topic.existing.is_empty() { "the server's defaults" } else { "those of the existing topics" };
     let settings = if settings.is_empty() { unset.to_string() } else { settings.join(", ") };
     format!("{acks}; {repeat}; topic settings: {settings}")
 }

@@ -65,7 +65,7 @@ fn defaults(settings: &[Setting], around: &Surroundings<'_>, import: &Import) ->
     ];
     let mut all: Vec<_> = of_producers.into_iter().map(|(key, value)| (format!("producers.{key}"), value)).collect();
     for set in import.consumers() {
-        let key = |key: &str| format!("consumers.{set}.{key}");
+        let key = |key: &str| format!("{set}.{key}");
         let sizes = [("min_bytes", 1), ("max_wait_ms", 500), ("max_bytes", 50 << 20), ("partition_max_bytes", 1 << 20)];
         all.extend(sizes.map(|(name, number)| (key(name), Scalar::Int(number))));
         if value(&key("assignment")).as_deref() != Some("share") {
@@ -84,7 +84,7 @@ pub(super) struct Laid {
 /// Call before the settings are applied. `None` if the file changes no load.
 pub(super) fn lay(file: &Path, of_file: &[Setting], around: &Surroundings<'_>, import: &mut Import) -> Option<Laid> {
     let is_for_load = |setting: &Setting| !Protection::takes(&setting.name) && !BROKERS.contains(&setting.name.as_str());
-    if !of_file.iter().any(is_for_load) || has_stock_client(around, import) {
+    if !of_file.iter().any(is_for_load) || has_own_clients(around, import) {
         return None;
     }
     let (client, all) = defaults(of_file, around, import);
@@ -107,7 +107,7 @@ pub(super) fn note(laid: Option<Laid>, around: &Surroundings<'_>, import: &mut I
         let linger = "producers.linger_ms";
         let is_chosen = import.changed.iter().any(|key| key == linger) || around.changes.contains_key(linger);
         let linger_ms = import.text(linger).unwrap_or("0".to_owned());
-        return (!is_chosen && linger_ms != "5" && !has_stock_client(around, import)).then(|| {
+        return (!is_chosen && linger_ms != "5" && !has_own_clients(around, import)).then(|| {
             format!("{NOTE_ON_DEFAULTS}{NO_LINGER}, so the run has the scenario's {linger_ms} ms. Java's client and librdkafka wait 5 ms")
         });
     };
@@ -117,9 +117,10 @@ pub(super) fn note(laid: Option<Laid>, around: &Surroundings<'_>, import: &mut I
     (!shown.is_empty()).then(|| format!("{NOTE_ON_DEFAULTS}what -F leaves out has the default of {client}: {}", shown.join(", ")))
 }
 
-/// It gets the file, and has its defaults.
-fn has_stock_client(around: &Surroundings<'_>, import: &Import) -> bool {
-    around.changes.get("tool.program").cloned().or_else(|| import.text("tool.program")).is_some_and(|program| program != "none")
+/// A stock client gets the file, and has its defaults. Streams describe several applications, whose clients differ.
+fn has_own_clients(around: &Surroundings<'_>, import: &Import) -> bool {
+    let program = around.changes.get("tool.program").cloned().or_else(|| import.text("tool.program"));
+    program.is_some_and(|program| program != "none") || !import.streams.is_empty()
 }
 
 #[cfg(test)]
@@ -136,7 +137,9 @@ mod tests {
 
     #[test]
     fn what_a_file_leaves_out_has_the_default_of_its_client() {
-        let load = |s: Scenario| (s.producers.linger_ms, s.producers.batch_bytes, s.producers.acks, s.producers.idempotent);
+        let load = |s: Scenario| {
+            (s.stream().producers.linger_ms, s.stream().producers.batch_bytes, s.stream().producers.acks, s.stream().producers.idempotent)
+        };
         assert_eq!(load(under("client.id=shop", "latency", &[])), (5.0, 16_384, Acks::All, true));
         assert_eq!(load(under("acks=1\nlinger.ms=0", "end-to-end", &[])), (0.0, 16_384, Acks::Leader, false));
         assert_eq!(load(under("compression.codec=lz4", "end-to-end", &[])), (5.0, 1_000_000, Acks::All, false));
@@ -153,6 +156,6 @@ mod tests {
     #[test]
     fn a_file_that_only_connects_changes_no_load_and_a_note_says_so() {
         let scenario = under("bootstrap.servers=a:1\nsecurity.protocol=SSL", "end-to-end", &[]);
-        assert!(scenario.producers.linger_ms == 0.0 && scenario.overrides.is_empty() && scenario.notes[0].contains("linger.ms"));
+        assert!(scenario.stream().producers.linger_ms == 0.0 && scenario.overrides.is_empty() && scenario.notes[0].contains("linger.ms"));
     }
 }

@@ -13,6 +13,8 @@ use super::import::{Import, Named};
 use super::parse::read_text;
 use super::reader::Scalar;
 
+const FOR_OTHER_TARGET: &str = "this is only used for a target HOST:PORT without a file of its own";
+
 /// The clients that a setting is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
@@ -160,10 +162,19 @@ pub(super) struct Surroundings<'a> {
 /// Turns settings into keys; a later setting overrides an earlier one.
 pub(super) fn apply(settings: &[Setting], around: &Surroundings<'_>, import: &mut Import) -> Result<(), String> {
     let mut applier = Applier { settings, around, import };
+    let mut for_other_target = Vec::new();
     for setting in settings {
-        if let Some(why) = applier.take(setting)? {
-            applier.import.skip(&setting.place, why);
+        match applier.take(setting)? {
+            Some(why) if why == FOR_OTHER_TARGET => for_other_target.push(&setting.place),
+            Some(why) => applier.import.skip(&setting.place, why),
+            None => {}
         }
+    }
+    // TLS and SASL take many settings, which would bury the other lines.
+    match for_other_target[..] {
+        [] => {}
+        [place] => applier.import.skip(place, FOR_OTHER_TARGET),
+        [first, ref others @ ..] => applier.import.skip(&format!("{first} and {} more", others.len()), FOR_OTHER_TARGET),
     }
     applier.settle_idempotence();
     Ok(())
@@ -186,7 +197,7 @@ impl Applier<'_> {
         let reaches_target = self.around.target == Named::Address || self.around.target == Named::Nothing && has_brokers();
         let is_for_tool = self.value_of("tool.program").is_some_and(|program| program != "none");
         if !reaches_target && (is_for_tool || Protection::takes(name)) {
-            return why_not("this is only used for a target HOST:PORT without a file of its own");
+            return why_not(FOR_OTHER_TARGET);
         }
         if Protection::takes(name) {
             return Ok(None);
@@ -280,14 +291,16 @@ impl Applier<'_> {
         }
         let mut why = Some("the scenario has no consumers that it applies to".to_owned());
         for set in self.import.consumers() {
-            let assignment = self.value_of(&format!("consumers.{set}.assignment"));
+            let assignment = self.value_of(&format!("{set}.assignment"));
             let applies = match rule.key {
                 "protocol" | "session_timeout_ms" | "commit_ms" => assignment.as_deref() == Some("group"),
                 "isolation" | "partition_max_bytes" => assignment.as_deref() != Some("share"),
                 _ => true,
             };
-            if applies {
-                let refused = self.set(&format!("consumers.{set}.{}", rule.key), value.clone(), setting);
+            let key = format!("{set}.{}", rule.key);
+            let is_streams_own = set.starts_with("streams.") && self.import.found.get(&key).is_some_and(|found| found.place.is_none());
+            if applies && !is_streams_own {
+                let refused = self.set(&key, value.clone(), setting);
                 why = why.and(refused);
             }
         }

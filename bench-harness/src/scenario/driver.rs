@@ -92,7 +92,7 @@ pub(super) fn read(path: &Path, import: &mut Import) -> Result<Vec<Setting>, Str
     }
     if name.contains(".redpanda.") && import.is_workload {
         for set in import.consumers() {
-            import.change(&format!("consumers.{set}.commit_ms"), Scalar::Int(REDPANDA_COMMIT_MS), &class.place);
+            import.change(&format!("{set}.commit_ms"), Scalar::Int(REDPANDA_COMMIT_MS), &class.place);
         }
     }
     let settings = clients(&mut document)?;

@@ -1,7 +1,7 @@
 //! The keys of existing topics, transactions and a backlog, and the limits that concern a scenario as a whole.
 
 use super::reader::Reader;
-use super::{Assignment, Backlog, Scenario, Shape, Transactions};
+use super::{Assignment, Backlog, Scenario, Stream, Transactions};
 use crate::number::number;
 
 /// Most strands (producer and partition) times their readers, which limits the memory of the delivery check.
@@ -20,20 +20,17 @@ const RECORD_OVERHEAD_BYTES: u32 = 80;
 impl Scenario {
     /// The most that a run writes to a node, without compression and retention; `None` if only the server's speed limits it.
     pub(crate) fn bytes_max(&self) -> Option<u64> {
-        let p = &self.producers;
         let seconds = f64::from(self.warmup_s.max(self.warmup_max_s) + self.backlog.map_or(0, |it| it.longest_s).max(self.duration_s));
-        let highest = |values: &[f64]| values.iter().copied().fold(0.0, f64::max);
-        let records = match (&self.tool, &self.load.shape) {
-            (Some(tool), _) if tool.program.produces() => tool.records as f64,
-            _ if self.is_counted() || p.count == 0 => 0.0,
-            (_, Shape::Constant) => seconds * self.load.rate?,
-            (_, Shape::Step { factors, .. }) => seconds * self.load.rate? * highest(factors),
-            (_, Shape::Sine { amplitude, .. }) => seconds * self.load.rate? * (1.0 + amplitude),
-            (_, Shape::Burst { factor, .. }) => seconds * self.load.rate? * factor.max(1.0),
-            (_, Shape::Replay { rates, .. }) => self.load.rate.map(|_| seconds * highest(rates))?,
+        let of_stream = |Stream { load, producers, .. }: &Stream| {
+            let records = match &self.tool {
+                Some(tool) if tool.program.produces() => tool.records as f64,
+                _ if self.is_counted() || producers.count == 0 => 0.0,
+                _ => seconds * load.highest_rate()?,
+            };
+            Some(records * f64::from(producers.value_bytes + producers.key_bytes + RECORD_OVERHEAD_BYTES))
         };
         let beside = self.neighbour.map_or(0.0, |it| seconds * it.rate * f64::from(it.value_bytes + RECORD_OVERHEAD_BYTES));
-        let timed = records * f64::from(p.value_bytes + p.key_bytes + RECORD_OVERHEAD_BYTES) + beside;
+        let timed = self.streams.iter().map(of_stream).sum::<Option<f64>>()? + beside;
         Some((timed as u64).saturating_add(self.preload.map_or(0, |preload| preload.bytes)))
     }
 }
@@ -100,11 +97,10 @@ pub(super) fn backlog(r: &mut Reader, duration_s: u32) -> Result<Option<Backlog>
     Ok((bytes > 0).then_some(Backlog { bytes, drain_share, longest_s: longest_s.max(duration_s) }))
 }
 
-/// Refuses keys that do not go together, and a scenario that is too large.
+/// Refuses keys that do not go together in a scenario without named streams, and one that is too large.
 pub(super) fn check(r: &Reader, s: &Scenario) -> Result<(), String> {
-    let p = &s.producers;
-    let has_share_group = s.consumers.iter().any(|set| set.assignment == Assignment::Share);
-    if !s.topic.existing.is_empty() {
+    let stream = s.stream();
+    if !stream.topic.existing.is_empty() {
         if let Some(key) = r.given().find(|key| is_for_new_topics(key)) {
             return Err(r.complain(key, "is for new topics; those of topic.existing are used as they are"));
         }
@@ -115,35 +111,53 @@ pub(super) fn check(r: &Reader, s: &Scenario) -> Result<(), String> {
     if s.neighbour.is_some() && s.start_up.is_some() {
         return Err(r.complain("neighbour.rate", "does not go with start_up, which measures starts instead of load"));
     }
-    if let Some(transactions) = p.transactions {
-        let key = if transactions.records == u64::MAX { "producers.transaction_ms" } else { "producers.transaction_records" };
-        if !p.idempotent || !p.retries {
-            return Err(r.complain(key, "transactions need idempotent producers with acks=all and retries"));
-        }
-        if has_share_group || s.start_up.is_some() {
-            return Err(r.complain(key, "transactions go neither with a share group nor with start_up"));
-        }
+    if let Some(transactions) = stream.producers.transactions.filter(|_| s.start_up.is_some()) {
+        return Err(r.complain(key_of(transactions), WITHOUT_TRANSACTIONS));
     }
     if let Some(backlog) = s.backlog {
-        check_backlog(s, backlog, has_share_group).map_err(|why| r.complain("backlog.bytes", why))?;
+        check_backlog(s, backlog).map_err(|why| r.complain("backlog.bytes", why))?;
+    }
+    check_stream(r, stream)
+}
+
+const WITHOUT_TRANSACTIONS: &str = "transactions go neither with a share group nor with start_up";
+
+fn key_of(transactions: Transactions) -> &'static str {
+    if transactions.records == u64::MAX { "producers.transaction_ms" } else { "producers.transaction_records" }
+}
+
+fn has_share_group(stream: &Stream) -> bool {
+    stream.consumers.iter().any(|set| set.assignment == Assignment::Share)
+}
+
+/// The same for the keys of one stream.
+pub(super) fn check_stream(r: &Reader, s: &Stream) -> Result<(), String> {
+    if let Some(transactions) = s.producers.transactions {
+        if !s.producers.idempotent || !s.producers.retries {
+            return Err(r.complain(key_of(transactions), "transactions need idempotent producers with acks=all and retries"));
+        }
+        if has_share_group(s) {
+            return Err(r.complain(key_of(transactions), WITHOUT_TRANSACTIONS));
+        }
     }
     if let Some(set) = s.consumers.iter().find(|set| set.per_topic && u64::from(set.members) * u64::from(s.topic.count) > MEMBERS_MAX) {
         return Err(r.complain(&format!("consumers.{}.members", set.name), format!("topics x members must not exceed {MEMBERS_MAX}")));
     }
-    check_strands(s).map_err(|why| r.complain("producers.count", why))
+    check_strands(std::slice::from_ref(s)).map_err(|why| r.complain("producers.count", why))
 }
 
-fn check_backlog(s: &Scenario, backlog: Backlog, has_share_group: bool) -> Result<(), String> {
-    let p = &s.producers;
-    if p.count == 0 || s.consumers.is_empty() {
+fn check_backlog(s: &Scenario, backlog: Backlog) -> Result<(), String> {
+    let Stream { producers: p, consumers, load, .. } = s.stream();
+    if p.count == 0 || consumers.is_empty() {
         return Err("a backlog needs producers and consumers".to_owned());
     }
     // These would spoil the count of the records that wait.
     let aborts = p.transactions.is_some_and(|transactions| transactions.abort_every > 0);
-    if has_share_group || aborts || s.preload.is_some() || s.start_up.is_some() || s.consumers.iter().any(|set| set.start_at_s > 0) {
+    let starts_late = consumers.iter().any(|set| set.start_at_s > 0);
+    if has_share_group(s.stream()) || aborts || s.preload.is_some() || s.start_up.is_some() || starts_late {
         return Err("a backlog does not go with share groups, aborted transactions, preload, start_up or start_at_s".to_owned());
     }
-    let Some(rate) = s.load.rate.filter(|_| s.load.shape == super::Shape::Constant) else { return Ok(()) };
+    let Some(rate) = load.rate.filter(|_| load.shape == super::Shape::Constant) else { return Ok(()) };
     let build_s = backlog.bytes as f64 / (rate * f64::from(p.value_bytes + p.key_bytes));
     if build_s >= f64::from(backlog.longest_s) {
         return Err(format!(
@@ -157,9 +171,12 @@ fn check_backlog(s: &Scenario, backlog: Backlog, has_share_group: bool) -> Resul
     Ok(())
 }
 
-fn check_strands(s: &Scenario) -> Result<(), String> {
-    let copies: u64 = s.consumers.iter().map(|set| u64::from(set.copies) * u64::from(set.threads)).sum();
-    let strands = u64::from(s.producers.count) * u64::from(s.partitions_per_producer()) * copies.max(1);
+pub(super) fn check_strands(streams: &[Stream]) -> Result<(), String> {
+    let of_stream = |s: &Stream| {
+        let copies: u64 = s.consumers.iter().map(|set| u64::from(set.copies) * u64::from(set.threads)).sum();
+        (u64::from(s.producers.count) * u64::from(s.partitions_per_producer())).saturating_mul(copies.max(1))
+    };
+    let strands = streams.iter().map(of_stream).fold(0, u64::saturating_add);
     if strands > STRANDS_MAX {
         return Err(format!("producers x partitions x copies of consumers is {strands}, the limit is {STRANDS_MAX}"));
     }
@@ -170,10 +187,10 @@ impl Scenario {
     /// The same with so many partitions in its new topic.
     pub(crate) fn spread_over(&self, partitions: u32) -> Scenario {
         let mut scenario = self.clone();
-        scenario.topic.partitions = partitions;
+        scenario.stream_mut().topic.partitions = partitions;
         scenario.settings.insert("topic.partitions".to_owned(), partitions.to_string());
         let is_made = self.title == self.heading() || self.title.contains(" partition");
-        if partitions != self.topic.partitions && is_made && !self.overrides.contains_key("title") {
+        if partitions != self.stream().topic.partitions && is_made && !self.overrides.contains_key("title") {
             scenario.title = scenario.heading();
         }
         scenario
@@ -186,10 +203,10 @@ impl Scenario {
             return Err(format!("topic.existing: topics x partitions of the largest must not exceed {PARTITIONS_MAX}"));
         }
         let mut scenario = self.clone();
-        scenario.topic.partitions = largest;
-        scenario.topic.counts = counts;
+        scenario.stream_mut().topic.partitions = largest;
+        scenario.stream_mut().topic.counts = counts;
         scenario.settings.insert("topic.partitions".to_owned(), largest.to_string());
-        check_strands(&scenario).map_err(|why| format!("topic.existing: {why}"))?;
+        check_strands(&scenario.streams).map_err(|why| format!("topic.existing: {why}"))?;
         if self.title == self.heading() {
             scenario.title = scenario.heading();
         }

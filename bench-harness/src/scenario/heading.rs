@@ -2,7 +2,7 @@
 
 use coreline_wire::record::Compression;
 
-use super::{Acks, Assignment, GroupProtocol, KeyDistribution, Partitioner, Scenario, Shape};
+use super::{Acks, Assignment, GroupProtocol, KeyDistribution, Partitioner, Scenario, Shape, Stream, Topic};
 use crate::number::number;
 
 /// Existing topics that a heading names.
@@ -30,52 +30,49 @@ fn size(bytes: u64) -> String {
 impl Scenario {
     /// One line that says what it runs.
     pub fn heading(&self) -> String {
-        let records = match (self.load.rate, &self.load.shape) {
-            _ if self.producers.count == 0 => "No new records".to_owned(),
-            (None, _) => format!("Full speed with records of {}", self.values()),
-            (Some(_), Shape::Replay { .. }) => format!("Replayed rates of records of {}", self.values()),
-            (Some(rate), shape) => {
-                let change = match shape {
-                    Shape::Step { .. } => " in steps",
-                    Shape::Sine { .. } => " as a sine",
-                    Shape::Burst { .. } => " with bursts",
-                    Shape::Constant | Shape::Replay { .. } => "",
-                };
-                format!("{} records/s of {}{change}", number(rate), self.values())
-            }
-        };
-        self.heading_after(records)
+        if !self.has_named_streams() {
+            return self.heading_after(self.stream().records());
+        }
+        let times = if self.scale == 1.0 { String::new() } else { format!(" ({} times the scenario's)", number(self.scale)) };
+        let rate = number(self.mean_rate().unwrap_or_default());
+        self.heading_after(format!("{} with {rate} records/s on average{times}", counted(self.streams.len() as u64, "stream")))
     }
 
     /// The same for a command that tries many rates.
     pub(crate) fn heading_without_rate(&self) -> String {
-        self.heading_after(format!("Records of {}", self.values()))
+        match self.has_named_streams() {
+            true => self.heading_after(counted(self.streams.len() as u64, "stream")),
+            false => self.heading_after(format!("Records of {}", self.stream().values())),
+        }
     }
 
     fn heading_after(&self, records: String) -> String {
         let preload = self.preload.map(|preload| size(preload.bytes));
+        let stream = self.stream();
         let mut parts = Vec::new();
         if let Some(tool) = &self.tool {
             let load = match (tool.program.produces(), &preload) {
                 (true, _) | (_, None) => counted(tool.records, "record"),
                 (_, Some(bytes)) => format!("a backlog of {bytes} in records"),
             };
-            parts.push(format!("{}: {load} of {}{}", tool.program.name(), if tool.json { "JSON of " } else { "" }, self.values()));
-            parts.extend(self.load.rate.map(|rate| format!("{} records/s", number(rate))));
-            parts.push(self.topics());
+            parts.push(format!("{}: {load} of {}{}", tool.program.name(), if tool.json { "JSON of " } else { "" }, stream.values()));
+            parts.extend(stream.load.rate.map(|rate| format!("{} records/s", number(rate))));
+            parts.push(stream.topics());
             parts.extend(tool.config.iter().map(|(name, value)| format!("{name}={value}")).filter(|text| is_harmless(text)));
             return parts.join(", ");
         }
         parts.push(match (self.start_up, &preload) {
             (Some(start_up), _) => format!("{} after {}", counted(start_up.repeats.into(), "start"), signal(start_up.kill)),
-            (None, Some(bytes)) if self.is_bulk => format!("Bulk load of {bytes} in records of {}", self.values()),
+            (None, Some(bytes)) if self.is_bulk => format!("Bulk load of {bytes} in records of {}", stream.values()),
             _ => records,
         });
-        parts.push(self.topics());
-        if self.producers.count > 0 {
-            self.producer_parts(&mut parts);
+        if self.has_named_streams() {
+            let sum = |of: fn(&Topic) -> u32| self.streams.iter().map(|stream| u64::from(of(&stream.topic))).sum();
+            parts.push(format!("{} with {}", counted(sum(|topic| topic.count), "topic"), counted(sum(Topic::all_partitions), "partition")));
+            parts.extend([counted(self.producer_count(), "producer"), counted(self.consumer_count(), "consumer")]);
+        } else {
+            stream.add_parts(&mut parts);
         }
-        self.consumer_parts(&mut parts);
         parts.extend(preload.filter(|_| !self.is_bulk).map(|bytes| format!("{bytes} written before")));
         parts.extend(self.backlog.map(|backlog| format!("a backlog of {}", size(backlog.bytes))));
         parts.extend(self.restart.map(|restart| {
@@ -88,6 +85,43 @@ impl Scenario {
         }
         parts.extend(self.neighbour.map(|neighbour| format!("beside {} MB/s to another topic", number(neighbour.mb_per_s()))));
         parts.join(", ")
+    }
+}
+
+impl Stream {
+    /// One line that says what it is.
+    pub(crate) fn heading(&self) -> String {
+        let mut parts = vec![self.records()];
+        self.add_parts(&mut parts);
+        parts.join(", ")
+    }
+
+    fn records(&self) -> String {
+        match (self.load.rate, &self.load.shape) {
+            _ if self.producers.count == 0 => "No new records".to_owned(),
+            (None, _) => format!("Full speed with records of {}", self.values()),
+            (Some(_), Shape::Replay { .. }) => {
+                let [mean, highest] = [self.load.mean_rate(), self.load.highest_rate()].map(|rate| number(rate.unwrap_or_default()));
+                format!("Replayed rates (mean {mean}, at most {highest} records/s) of {}", self.values())
+            }
+            (Some(rate), shape) => {
+                let change = match shape {
+                    Shape::Step { .. } => " in steps",
+                    Shape::Sine { .. } => " as a sine",
+                    Shape::Burst { .. } => " with bursts",
+                    Shape::Constant | Shape::Replay { .. } => "",
+                };
+                format!("{} records/s of {}{change}", number(rate), self.values())
+            }
+        }
+    }
+
+    fn add_parts(&self, parts: &mut Vec<String>) {
+        parts.push(self.topics());
+        if self.producers.count > 0 {
+            self.producer_parts(parts);
+        }
+        self.consumer_parts(parts);
     }
 
     fn values(&self) -> String {
@@ -120,14 +154,14 @@ impl Scenario {
         let p = &self.producers;
         parts.push(counted(p.count.into(), "producer"));
         parts.push(if p.acks == Acks::All { "acks=all".to_owned() } else { format!("acks={}", p.acks.code()) });
-        // Without a rate every batch is full at once.
-        parts.push(if self.load.rate.is_some() {
-            format!("linger {} ms", p.linger_ms)
-        } else {
-            format!("batches of {}", size(p.batch_bytes.into()))
+        parts.push(match (&p.batches, self.load.rate) {
+            (Some(batches), _) => format!("{} records/batch", number(batches.mean_records())),
+            (None, Some(_)) => format!("linger {} ms", p.linger_ms),
+            // Without a rate every batch is full at once.
+            (None, None) => format!("batches of {}", size(p.batch_bytes.into())),
         });
-        parts.extend(self.settings.get("producers.compression").filter(|_| p.compression != Compression::None).cloned());
-        if p.partitioner == Partitioner::Keyed {
+        parts.extend((p.compression != Compression::None).then(|| p.compression.name().to_owned()));
+        if p.partitioner == Partitioner::Keyed || p.batches.is_some() && p.key_bytes > 0 {
             let skew = if matches!(p.key_distribution, KeyDistribution::Zipf { .. }) { "skewed key" } else { "key" };
             parts.push(counted(p.keys.into(), skew));
         }

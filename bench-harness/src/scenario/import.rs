@@ -61,6 +61,8 @@ pub(super) struct Import {
     pub(super) is_workload: bool,
     /// The keys that a driver or `-F` has set.
     pub(super) changed: Vec<String>,
+    /// The names of the tables `[streams.NAME]`.
+    pub(super) streams: Vec<String>,
 }
 
 impl Import {
@@ -84,10 +86,13 @@ impl Import {
         self.found.get(key).map(|found| found.value.plain().to_ascii_lowercase())
     }
 
-    /// The names of the sets of consumers.
+    /// The tables of the sets of consumers, such as `consumers.tail` and `streams.orders.consumers.billing`.
     pub(super) fn consumers(&self) -> Vec<String> {
-        let names = self.found.keys().filter_map(|key| key.strip_prefix("consumers.")?.split('.').next());
-        names.map(str::to_owned).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+        let table = |key: &String| {
+            let rest = super::stream_keys::split(key, &self.streams).map_or(key.as_str(), |(_, rest)| rest);
+            Some(format!("{}consumers.{}", &key[..key.len() - rest.len()], rest.strip_prefix("consumers.")?.split('.').next()?))
+        };
+        self.found.keys().filter_map(table).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
 }
 

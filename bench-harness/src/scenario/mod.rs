@@ -2,11 +2,13 @@
 //!
 //! `parse` reads files and overrides, and `reader` types their values. `settings`, `values`, `extent` and `neighbour` have the keys and
 //! their limits, `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
-//! `value_pool` has the values of a load whose records differ.
+//! A scenario has one or more of `stream`, whose tables `stream_keys` reads. `value_pool` has the values of a load whose records differ, and
+//! `batches` the records that are due together.
 //!
 //! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
 //! `client_settings` of a driver or of `-F`, with the `client_defaults` for what `-F` leaves out.
 
+mod batches;
 mod client_defaults;
 mod client_settings;
 mod committed;
@@ -19,6 +21,8 @@ mod parse;
 mod reader;
 mod settings;
 mod show;
+mod stream;
+mod stream_keys;
 pub mod value_pool;
 mod values;
 mod workload;
@@ -32,6 +36,7 @@ use coreline_wire::record::Compression;
 use nix::sys::signal::Signal;
 use strum::{EnumString, VariantNames};
 
+pub use batches::Batches;
 pub(crate) use client_defaults::NO_LINGER;
 pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
@@ -42,6 +47,7 @@ pub(crate) use parse::of_text;
 pub use parse::{Overrides, load, load_with};
 pub use settings::{KeyDoc, key_table, keys};
 pub use show::show;
+pub use stream::Stream;
 
 use crate::guard::Guard;
 use crate::scenario::value_pool::ValuePool;
@@ -66,14 +72,10 @@ pub struct Scenario {
     pub drain_s: u32,
     /// Seconds per window of the time line in the result.
     pub window_s: u32,
-    /// Topics created for the run.
-    pub topic: Topic,
-    /// When records are due.
-    pub load: Load,
-    /// The producers.
-    pub producers: Producers,
-    /// The consumers, by name.
-    pub consumers: Vec<Consumers>,
+    /// At least one.
+    pub streams: Vec<Stream>,
+    /// The factor that their rates have been multiplied by.
+    pub scale: f64,
     /// Idle connections and unused partitions.
     pub background: Background,
     /// A load on another topic, whose latency is not measured.
@@ -114,20 +116,9 @@ impl Scenario {
         self.is_bulk || self.tool.is_some()
     }
 
-    /// The partitions that each producer writes to.
-    pub(crate) fn partitions_per_producer(&self) -> u32 {
-        if self.producers.per_topic { self.topic.partitions } else { self.topic.all_partitions() }
-    }
-
     /// Whether these consumers follow the end of the log from the first record on.
     pub(crate) fn is_tail(&self, set: &Consumers) -> bool {
-        set.start_at_s == 0 && !(set.from_start && (self.preload.is_some() || !self.topic.existing.is_empty()))
-    }
-
-    /// The consumers of all sets.
-    pub(crate) fn consumer_count(&self) -> u64 {
-        let groups = |set: &Consumers| u64::from(set.copies) * if set.per_topic { u64::from(self.topic.count) } else { 1 };
-        self.consumers.iter().map(|set| groups(set) * u64::from(set.members)).sum()
+        set.start_at_s == 0 && !(set.from_start && (self.preload.is_some() || !self.stream().topic.existing.is_empty()))
     }
 }
 
@@ -361,6 +352,10 @@ pub struct Producers {
     pub pool: Option<Arc<ValuePool>>,
     /// How often each key is used.
     pub key_distribution: KeyDistribution,
+    /// Set if their records are due in batches, which take the place of `partitioner`.
+    pub batches: Option<Arc<Batches>>,
+    /// The bytes of a batch's records after compression as a share of those before, if the values are to be fitted to that.
+    pub compressed_share: Option<f64>,
     /// Their transactions.
     pub transactions: Option<Transactions>,
     /// Bytes of each key; 0 for none.

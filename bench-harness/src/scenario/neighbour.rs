@@ -3,7 +3,9 @@
 use coreline_wire::record::Compression;
 
 use super::reader::Reader;
-use super::{Acks, Background, Filler, Generator, KeyDistribution, Load, Partitioner, Producers, Scenario, Shape, Topic, VALUE_BYTES_MIN};
+use super::{
+    Acks, Background, Filler, Generator, KeyDistribution, Load, Partitioner, Producers, Scenario, Shape, Stream, Topic, VALUE_BYTES_MIN,
+};
 
 const RATE: &str = "neighbour.rate";
 /// As in the scenario `throughput`.
@@ -55,14 +57,17 @@ impl Neighbour {
 
     /// Its load as a scenario. It has the topic settings and the `acks` of the measured one, and so the same promise.
     pub(crate) fn scenario(&self, measured: &Scenario) -> Scenario {
+        let beside = measured.stream();
         let producers = Producers {
             count: self.producers,
             // Without answers its rate would be unknown.
-            acks: if measured.producers.acks == Acks::None { Acks::Leader } else { measured.producers.acks },
+            acks: if beside.producers.acks == Acks::None { Acks::Leader } else { beside.producers.acks },
             per_topic: false,
             value_bytes: self.value_bytes,
             pool: None,
             key_distribution: KeyDistribution::Uniform,
+            batches: None,
+            compressed_share: None,
             transactions: None,
             key_bytes: 0,
             partitioner: Partitioner::Sticky,
@@ -74,13 +79,17 @@ impl Neighbour {
             idempotent: false,
             retries: true,
             buffer_bytes: 32 << 20,
-            ..measured.producers.clone()
+            ..beside.producers.clone()
         };
-        Scenario {
-            topic: Topic { count: 1, partitions: self.partitions, existing: Vec::new(), counts: Vec::new(), ..measured.topic.clone() },
+        let stream = Stream {
+            name: String::new(),
+            topic: Topic { count: 1, partitions: self.partitions, existing: Vec::new(), counts: Vec::new(), ..beside.topic.clone() },
             load: Load { rate: Some(self.rate), shape: Shape::Constant },
             producers,
             consumers: Vec::new(),
+        };
+        Scenario {
+            streams: vec![stream],
             background: Background::default(),
             neighbour: None,
             preload: None,
@@ -142,7 +151,7 @@ mod tests {
         let set = ["topic.config.durability.class=replicated", "generator.realtime=50", "producers.acks=all"];
         let measured = read("neighbour", &set).unwrap();
         let own = measured.neighbour.unwrap().scenario(&measured);
-        assert_eq!((&own.topic.config, own.producers.acks), (&measured.topic.config, Acks::All));
+        assert_eq!((&own.stream().topic.config, own.stream().producers.acks), (&measured.stream().topic.config, Acks::All));
         assert_eq!((own.generator.realtime, own.generator.spin_us), (0, 0));
     }
 }

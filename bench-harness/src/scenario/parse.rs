@@ -11,13 +11,15 @@ use toml::de::{DeTable, DeValue};
 use super::import::{ClientFiles, Import};
 use super::reader::{Found, Reader, Scalar};
 use super::settings::build;
-use super::{COMMITTED, Scenario, client_defaults, client_settings, driver, extent, heading, values, workload};
+use super::{COMMITTED, Scenario, client_defaults, client_settings, driver, extent, heading, stream_keys, values, workload};
 use crate::error::BenchError;
 
 /// Largest scenario file in bytes.
 pub(super) const FILE_BYTES_MAX: usize = 4 << 20;
 /// Most entries of a list.
 const LIST_MAX: usize = 1_000_000;
+/// Most tables around a table, without the two of `streams.NAME`.
+const DEPTH_MAX: usize = 4;
 
 /// Changes by the command line.
 #[derive(Clone, Debug, Default)]
@@ -97,14 +99,19 @@ fn read_toml(file: &str, text: &str) -> Result<Import, String> {
         )
     })?;
     let mut found = BTreeMap::new();
-    flatten(text, "", table.get_ref(), &mut found).map_err(|e| format!("{file}:{e}"))?;
-    Ok(Import { found, ..Import::default() })
+    flatten(text, "", 0, table.get_ref(), &mut found).map_err(|e| format!("{file}:{e}"))?;
+    let tables = table.get_ref().iter().filter(|(key, _)| key.get_ref() == "streams").filter_map(|(_, all)| all.get_ref().as_table());
+    let mut streams: Vec<String> =
+        tables.flatten().filter(|(_, own)| own.get_ref().is_table()).map(|(name, _)| name.get_ref().to_string()).collect();
+    streams.sort();
+    Ok(Import { found, streams, ..Import::default() })
 }
 
 /// Adds driver, `-F` and the command line to the keys of a file, and builds the scenario.
 fn complete(name: &str, file: &str, mut import: Import, overrides: &Overrides, files: &ClientFiles) -> Result<(Scenario, Reader), String> {
     let mut changes = changes(overrides)?;
     let before = import.found.clone();
+    stream_keys::make_way(&mut import, &changes)?;
     let of_driver = files.driver.as_ref().map_or(Ok(Vec::new()), |path| driver::read(path, &mut import))?;
     let of_properties = files.properties.as_ref().map_or(Ok(Vec::new()), |path| client_settings::read(path, &mut import))?;
     // Consumers that only the command line has get the settings too.
@@ -123,18 +130,18 @@ fn complete(name: &str, file: &str, mut import: Import, overrides: &Overrides, f
     }
     make_way(&mut import, &changes);
     for (key, value) in &changes {
+        let own = stream_keys::split(key, &import.streams).map_or(key.as_str(), |(_, rest)| rest);
         let is_text =
-            ["topic.config.", "tool.config."].iter().any(|map| key.starts_with(map)) || key == "topic.existing" || key == values::FILE;
+            ["topic.config.", "tool.config."].iter().any(|map| own.starts_with(map)) || own == "topic.existing" || own == values::FILE;
         // `--set topic.config.KEY=VALUE` adds to the map of settings.
         let value = if is_text { Scalar::Text(value.clone()) } else { scalar_of(value) };
         import.found.insert(key.clone(), Found::at(0, value));
     }
-    let names = import.consumers();
     let mut unused = import.unused;
     unused.extend(import.found.values().filter_map(|found| Some(format!("{}: {}", found.place.as_ref()?, found.remark?))));
     changes.extend(import.changed.iter().filter_map(|key| Some((key.clone(), import.found.get(key)?.value.plain()))));
     let mut reader = Reader::new(file, import.found);
-    let mut scenario = build(&mut reader, name, &names)?;
+    let mut scenario = build(&mut reader, name, &import.streams)?;
     reader.finish()?;
     let is_new = |key: &String| before.get(key).is_none_or(|old| scenario.settings.get(key) != Some(&old.value.plain()));
     let has_other_load = changes.keys().any(|key| !heading::keeps_title(key) && is_new(key));
@@ -210,16 +217,16 @@ fn line_of(text: &str, at: usize) -> usize {
     text.as_bytes().iter().take(at).filter(|b| **b == b'\n').count() + 1
 }
 
-fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, found: &mut BTreeMap<String, Found>) -> Result<(), String> {
+fn flatten(text: &str, prefix: &str, depth: usize, table: &DeTable<'_>, found: &mut BTreeMap<String, Found>) -> Result<(), String> {
     for (name, value) in table {
         let key = if prefix.is_empty() { name.get_ref().to_string() } else { format!("{prefix}.{}", name.get_ref()) };
         let line = line_of(text, name.span().start);
         let value = match value.get_ref() {
             DeValue::Table(inner) => {
-                if key.matches('.').count() > 4 {
+                if depth > if key.starts_with("streams.") { DEPTH_MAX + 2 } else { DEPTH_MAX } {
                     return Err(format!("{line}: {key}: nested too deeply"));
                 }
-                flatten(text, &key, inner, found)?;
+                flatten(text, &key, depth + 1, inner, found)?;
                 Scalar::Table
             }
             other => scalar(other).map_err(|why| format!("{line}: {key}: {why}"))?,
@@ -243,6 +250,7 @@ fn scalar(value: &DeValue<'_>) -> Result<Scalar, String> {
             let number = |v: &Spanned<DeValue<'_>>| match scalar(v.get_ref())? {
                 Scalar::Int(i) => Ok(i as f64),
                 Scalar::Float(f) => Ok(f),
+                Scalar::Table => Err("a list of tables is not supported; give each a name, as in [streams.orders]".to_owned()),
                 other => Err(format!("a list of numbers contains {}", other.kind())),
             };
             Scalar::Floats(items.iter().map(number).collect::<Result<_, String>>()?)
@@ -306,7 +314,7 @@ mod tests {
         let rate = |text: &str| {
             let set = vec!["producers.key_bytes=24".to_owned()];
             let overrides = Overrides { rate: Some(text.into()), set, ..Default::default() };
-            parse("t", "t.toml", "[producers]\nvalue_bytes = 1000\n", &overrides).ok().and_then(|scenario| scenario.load.rate)
+            parse("t", "t.toml", "[producers]\nvalue_bytes = 1000\n", &overrides).ok().and_then(|scenario| scenario.stream().load.rate)
         };
         assert_eq!(["10MiB/s", "1.024 MB/s", "512kib", "2M/s"].map(rate), [10_240.0, 1_000.0, 512.0, 2e6].map(Some));
         assert_eq!(["10Mb/s", "1Gbit/s", "0MB/s", "10MB/min"].map(rate), [None; 4]);
@@ -318,11 +326,14 @@ mod tests {
         let text = "[producers]\ncount = 2\n[consumers.tail]\n";
         let s =
             parse("t", "t.toml", text, &o(&["producers.count=7", "topic.config.retention.ms=5", "consumers.tail.copies=3"])).expect("fits");
-        assert_eq!((s.producers.count, s.consumers[0].copies, s.topic.config["retention.ms"].as_str()), (7, 3, "5"));
+        assert_eq!(
+            (s.stream().producers.count, s.stream().consumers[0].copies, s.stream().topic.config["retention.ms"].as_str()),
+            (7, 3, "5")
+        );
         assert_eq!(s.overrides["producers.count"], "7");
         let all = Overrides { duration_s: Some(9), warmup_s: Some(1), rate: Some("1e3".into()), set: Vec::new() };
         let s = parse("t", "t.toml", text, &all).expect("fits");
-        assert_eq!((s.duration_s, s.warmup_s, s.warmup_max_s, s.load.rate), (9, 1, 1, Some(1000.0)));
+        assert_eq!((s.duration_s, s.warmup_s, s.warmup_max_s, s.stream().load.rate), (9, 1, 1, Some(1000.0)));
         for (set, wanted) in [
             ("producers.count", "must be KEY=VALUE"),
             ("=5", "must be KEY=VALUE"),
@@ -349,7 +360,13 @@ mod tests {
             let path = dir.path().join(name);
             std::fs::write(&path, bytes).expect("written");
             let s = load(path.to_str().expect("UTF-8"), &Overrides::default()).unwrap_or_else(|error| panic!("{error}"));
-            let read = (s.duration_s, s.load.rate, s.producers.count, s.producers.acks.code(), s.producers.value_bytes);
+            let read = (
+                s.duration_s,
+                s.stream().load.rate,
+                s.stream().producers.count,
+                s.stream().producers.acks.code(),
+                s.stream().producers.value_bytes,
+            );
             assert_eq!(read, (90, Some(10_000.0), 2, -1, 1024), "{name}");
         }
         for (text, wanted) in [

@@ -15,6 +15,8 @@ use crate::units::{Unit, record_rate};
 /// Returns values by key, checks their limits, and collects the known keys.
 pub(super) struct Reader {
     file: String,
+    /// What the file has before these keys: `streams.NAME.` or nothing.
+    prefix: String,
     found: BTreeMap<String, Found>,
     known: BTreeSet<String>,
     pub(super) in_force: BTreeMap<String, String>,
@@ -23,12 +25,41 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(file: &str, found: BTreeMap<String, Found>) -> Reader {
-        Reader { file: file.to_string(), found, known: BTreeSet::new(), in_force: BTreeMap::new(), docs: Vec::new() }
+        Reader { file: file.to_string(), prefix: String::new(), found, known: BTreeSet::new(), in_force: BTreeMap::new(), docs: Vec::new() }
+    }
+
+    /// A reader of one stream's keys.
+    pub(super) fn part(&self, prefix: &str, found: BTreeMap<String, Found>) -> Reader {
+        Reader { prefix: prefix.to_owned(), ..Reader::new(&self.file, found) }
+    }
+
+    /// Takes over what such a reader has read.
+    pub(super) fn absorb(&mut self, part: Reader) {
+        self.in_force.extend(part.in_force.into_iter().map(|(key, value)| (format!("{}{key}", part.prefix), value)));
+        for (key, found) in part.found.into_values().filter_map(|found| Some((found.written.clone()?, found))) {
+            self.known.insert(key.clone());
+            self.found.insert(key, found);
+        }
+    }
+
+    /// Counts some keys as read.
+    pub(super) fn accept(&mut self, is_accepted: impl Fn(&str) -> bool) {
+        self.known.extend(self.found.keys().filter(|key| is_accepted(key)).cloned());
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&str, &Found)> {
+        self.found.iter().map(|(key, found)| (key.as_str(), found))
     }
 
     /// An error of a key with its line.
     pub(super) fn complain(&self, key: &str, why: impl std::fmt::Display) -> String {
-        match self.found.get(key) {
+        let found = self.found.get(key);
+        let key = found.and_then(|found| found.written.clone()).unwrap_or_else(|| format!("{}{key}", self.prefix));
+        let why = match self.prefix.strip_prefix("streams.").filter(|_| !key.starts_with(&self.prefix)) {
+            Some(name) => format!("{why} (in the stream {})", name.trim_end_matches('.')),
+            None => why.to_string(),
+        };
+        match found {
             Some(Found { place: Some(place), .. }) => format!("{place} (which sets {key}): {why}"),
             Some(Found { line: 0, .. }) => format!("{key} on the command line: {why}"),
             Some(found) => format!("{}:{}: {key}: {why}", self.file, found.line),
@@ -164,6 +195,14 @@ impl Reader {
         };
         self.settle(key, &value);
         Ok(value)
+    }
+
+    /// A text that may be a bare whole number.
+    pub(super) fn text_or_number(&mut self, key: &str, meaning: &'static str) -> Result<String, String> {
+        if let Some(found) = self.found.get_mut(key).filter(|found| matches!(found.value, Scalar::Int(_) | Scalar::Float(_))) {
+            found.value = Scalar::Text(found.value.plain());
+        }
+        self.text(key, "", meaning)
     }
 
     /// A path, which a scenario's file names from its own folder; `None` if it is empty.
@@ -310,11 +349,17 @@ pub(super) struct Found {
     pub(super) place: Option<String>,
     /// How the value differs from what that file asks for.
     pub(super) remark: Option<&'static str>,
+    /// Its key in the scenario, if a stream reads it under another.
+    written: Option<String>,
 }
 
 impl Found {
     pub(super) fn at(line: usize, value: Scalar) -> Found {
-        Found { line, value, place: None, remark: None }
+        Found { line, value, place: None, remark: None, written: None }
+    }
+
+    pub(super) fn written_as(&self, key: &str) -> Found {
+        Found { written: Some(key.to_owned()), ..self.clone() }
     }
 
     pub(super) fn table() -> Found {

@@ -1,13 +1,14 @@
 //! Every key of a scenario with its type, limits, default and meaning; creates a [`Scenario`] from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use coreline_wire::record::Compression;
 
 use super::reader::{Found, Reader};
 use super::{
     Acks, Assignment, Background, Consumers, Generator, GroupProtocol, KeyDistribution, Load, Partitioner, Preload, Producers, Program,
-    Restart, Scenario, Shape, StartUp, Tool, Topic, extent, neighbour, values,
+    Restart, Scenario, Shape, StartUp, Stream, Tool, Topic, batches, extent, neighbour, stream_keys, values,
 };
 
 /// The documentation of a key.
@@ -26,7 +27,7 @@ pub struct KeyDoc {
 /// All keys, in the order in which `list --keys` prints them.
 pub fn keys() -> Vec<KeyDoc> {
     let mut reader = Reader::new("", BTreeMap::from([("consumers.NAME".to_string(), Found::table())]));
-    let _ = build(&mut reader, "", &["NAME".to_string()]);
+    let _ = build(&mut reader, "", &[]);
     reader.docs
 }
 
@@ -36,11 +37,11 @@ pub fn key_table() -> String {
     for k in keys() {
         text.push_str(&format!("| `{}` | {} | {} | {} |\n", k.key, k.bounds, k.default, k.meaning));
     }
-    text
+    text + "| `streams.NAME` | table | none | a stream with its own `topic`, `load`, `producers` and `consumers`; those above are its defaults |\n"
 }
 
-/// Builds a scenario; the error names file, line and reason.
-pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<Scenario, String> {
+/// Builds a scenario with the streams of these names; the error names file, line and reason.
+pub(super) fn build(r: &mut Reader, name: &str, named: &[String]) -> Result<Scenario, String> {
     let title =
         r.text("title", "", "heading of reports; without one, or if the command line changes the load, it is made from the keys")?;
     r.text("description", "", "what the scenario is for")?;
@@ -50,14 +51,8 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         r.int("warmup_max_s", 0, 0..=3_600, "longest warm-up while throughput or p99 still drifts, seconds; 0: `warmup_s`")?;
     let drain_s = r.u32("drain_s", 10, 0..=600, "time for responses and consumers after the measured phase, seconds")?;
     let window_s = r.u32("window_s", 1, 1..=3_600, "length of a window in the result's time line, seconds")?;
-    let topic = topic(r)?;
-    // A rate in bytes needs the size of a record, but the table of keys lists the load first.
-    let producers_from = r.docs.len();
-    let producers = producers(r, topic.count)?;
-    let producer_keys = r.docs.len() - producers_from;
-    let load = load(r, producers.value_bytes + producers.key_bytes)?;
-    r.docs[producers_from..].rotate_left(producer_keys);
-    let consumers = consumers.iter().map(|name| consumer(r, name)).collect::<Result<Vec<_>, _>>()?;
+    let scale = r.float("scale", 1.0, 0.0001..=1e6, "factor of the rates of all streams (`--scale`)")?;
+    let streams = if named.is_empty() { vec![stream(r)?] } else { stream_keys::read(r, named, stream)? };
     let background = Background {
         connections: r.u32("background.connections", 0, 0..=200_000, "idle connections")?,
         partitions: r.u32("background.partitions", 0, 0..=200_000, "unused partitions")?,
@@ -101,14 +96,16 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
     if warmup_max_s < warmup_s {
         return Err(r.complain("warmup_max_s", format!("must not be below warmup_s ({warmup_s})")));
     }
-    if let Some(c) = consumers.iter().find(|c| c.threads > generator.threads) {
-        let why = format!("must not exceed generator.threads ({})", generator.threads);
-        return Err(r.complain(&format!("consumers.{}.threads", c.name), why));
+    for (stream, set) in streams.iter().flat_map(|stream| stream.consumers.iter().map(move |set| (stream, set))) {
+        let key = |key: &str| format!("{}consumers.{}.{key}", stream.prefix(), set.name);
+        if set.threads > generator.threads {
+            return Err(r.complain(&key("threads"), format!("must not exceed generator.threads ({})", generator.threads)));
+        }
+        if set.start_at_s >= duration_s {
+            return Err(r.complain(&key("start_at_s"), format!("must be less than duration_s ({duration_s})")));
+        }
     }
-    if let Some(c) = consumers.iter().find(|c| c.start_at_s >= duration_s) {
-        return Err(r.complain(&format!("consumers.{}.start_at_s", c.name), format!("must be less than duration_s ({duration_s})")));
-    }
-    let scenario = Scenario {
+    let mut scenario = Scenario {
         name: name.to_string(),
         title,
         duration_s,
@@ -116,10 +113,8 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         warmup_max_s,
         drain_s,
         window_s,
-        topic,
-        load,
-        producers,
-        consumers,
+        streams,
+        scale: 1.0,
         background,
         neighbour,
         preload,
@@ -137,8 +132,33 @@ pub(super) fn build(r: &mut Reader, name: &str, consumers: &[String]) -> Result<
         brokers: None,
         guard: crate::guard::Guard::default(),
     };
-    extent::check(r, &scenario)?;
+    if scenario.mean_rate().is_none() && scale != 1.0 {
+        return Err(r.complain("scale", "needs a rate to multiply; add --rate"));
+    }
+    scenario.scale_by(scale);
+    if scenario.streams.iter().any(|stream| stream.load.highest_rate().is_some_and(|rate| scale > 1.0 && rate > 1e9)) {
+        return Err(r.complain("scale", "makes a rate of more than 1e9 records/s"));
+    }
+    if scenario.has_named_streams() {
+        scenario.streams.iter_mut().for_each(|stream| stream.topic.may_spread = false);
+        stream_keys::check_sums(r, &scenario)?;
+    } else {
+        extent::check(r, &scenario)?;
+    }
     Ok(scenario)
+}
+
+fn stream(r: &mut Reader) -> Result<Stream, String> {
+    let topic = topic(r)?;
+    // A rate in bytes needs the size of a record, but the table of keys lists the load first.
+    let producers_from = r.docs.len();
+    let producers = producers(r, &topic)?;
+    let producer_keys = r.docs.len() - producers_from;
+    let load = load(r, producers.value_bytes + producers.key_bytes)?;
+    r.docs[producers_from..].rotate_left(producer_keys);
+    let sets: BTreeSet<String> = r.given().filter_map(|key| key.strip_prefix("consumers.")?.split('.').next()).map(str::to_owned).collect();
+    let consumers = sets.iter().map(|name| consumer(r, name)).collect::<Result<Vec<_>, _>>()?;
+    Ok(Stream { name: String::new(), topic, load, producers, consumers })
 }
 
 fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
@@ -208,12 +228,15 @@ fn topic(r: &mut Reader) -> Result<Topic, String> {
 }
 
 fn load(r: &mut Reader, record_bytes: u32) -> Result<Load, String> {
-    let rate =
+    let mut rate =
         r.rate("load.rate", record_bytes, "records per second of all producers together (`--rate`); \"max\": as fast as possible")?;
-    let shape = r.choice("load.shape", "constant", &["constant", "step", "sine", "burst", "replay"], "how the rate changes over time")?;
+    let has_only_rates = r.given().any(|key| key == "load.rates") && r.given().all(|key| key != "load.rate");
+    let usual = if has_only_rates { "replay" } else { "constant" };
+    let shape = r.choice("load.shape", usual, &["constant", "step", "sine", "burst", "replay"], "how the rate changes over time")?;
     let each_s = r.float("load.each_s", 1.0, 0.01..=86_400.0, "step, replay: duration of each entry, seconds")?;
     let factors = r.floats("load.factors", &[], 0.0..=1e6, "step: factors of the rate in order; the last one stays")?;
-    let rates = r.floats("load.rates", &[], 0.0..=1e9, "replay: records per second in order, then from the start again")?;
+    let rates =
+        r.floats("load.rates", &[], 0.0..=1e9, "replay: records per second in order, then from the start again; needs no other key")?;
     let amplitude = r.float("load.amplitude", 0.5, 0.0..=1.0, "sine: amplitude as a share of the rate")?;
     let period_s = r.float("load.period_s", 10.0, 0.1..=86_400.0, "sine, burst: seconds")?;
     let factor = r.float("load.burst_factor", 10.0, 0.0..=1e6, "burst: factor of the rate during a burst")?;
@@ -228,13 +251,19 @@ fn load(r: &mut Reader, record_bytes: u32) -> Result<Load, String> {
         "replay" => Shape::Replay { rates, each_s },
         _ => Shape::Constant,
     };
+    if has_only_rates && matches!(shape, Shape::Replay { .. }) {
+        rate = Load { rate: Some(1.0), shape: shape.clone() }.mean_rate();
+    }
+    if rate.is_none() && r.in_force.get(batches::RECORDS).is_some_and(|mix| !mix.is_empty()) {
+        return Err(r.complain(batches::RECORDS, "needs a rate; at full speed every batch is full"));
+    }
     if rate.is_none() && shape != Shape::Constant {
         return Err(r.complain("load.shape", "a shape needs a rate; \"max\" has none"));
     }
     Ok(Load { rate, shape })
 }
 
-fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
+fn producers(r: &mut Reader, topic: &Topic) -> Result<Producers, String> {
     let acks = r.choice("producers.acks", "all", &["0", "1", "all"], "`acks` of the producers")?;
     let partitioner = r.variant("producers.partitioner", "sticky",
         "sticky: one batch, or the records of 10 ms or twice the linger, per partition in turn; round-robin: one record per partition in turn; keyed: by hash of the key",
@@ -242,26 +271,47 @@ fn producers(r: &mut Reader, topics: u32) -> Result<Producers, String> {
     let compression = r.choice("producers.compression", "none", &["none", "gzip", "snappy", "lz4", "zstd"], "codec of the batches")?;
     let count = r.u32("producers.count", 1, 0..=100_000, "producers, each with its own connection per broker; 0: none")?;
     let per_topic = r.flag("producers.per_topic", false, "each producer writes to one topic, and each topic has `count` of them")?;
-    let values = values::read(r)?;
-    let key_distribution = key_distribution(r, partitioner == Partitioner::Keyed)?;
     let transactions = extent::transactions(r)?;
+    let batches = batches::read(r, topic.partitions, transactions)?;
+    let most_records = batches.as_ref().map(super::Batches::most_records);
+    let values = values::read(r, most_records)?;
+    let key_distribution = key_distribution(r, partitioner == Partitioner::Keyed || batches.is_some())?;
+    let key_bytes = r.u32("producers.key_bytes", 0, 0..=1024, "bytes of each key; 0: none; keyed needs at least 8")?;
+    let batch_bytes = match most_records {
+        None => 65_536,
+        // Brokers limit a batch after its compression.
+        Some(records) if compression != "none" => {
+            (2 * i64::from(records) * i64::from(values.mean_bytes + key_bytes)).clamp(1_000_000, 32 << 20)
+        }
+        Some(_) => 1_000_000,
+    };
+    if batches.is_some() && r.given().any(|key| key == "producers.partitioner") {
+        return Err(r.complain("producers.partitioner", format!("has no effect beside {}", batches::RECORDS)));
+    }
     let p = Producers {
-        count: if per_topic { count.saturating_mul(topics) } else { count },
+        count: if per_topic { count.saturating_mul(topic.count) } else { count },
         per_topic: per_topic && count > 0,
         value_bytes: values.mean_bytes,
         pool: values.pool,
         filler: values.filler,
         key_distribution,
+        batches: batches.map(Arc::new),
+        compressed_share: values.compressed_share.filter(|_| compression != "none"),
         transactions,
         acks: match acks.as_str() {
             "0" => Acks::None,
             "1" => Acks::Leader,
             _ => Acks::All,
         },
-        key_bytes: r.u32("producers.key_bytes", 0, 0..=1024, "bytes of each key; 0: none; keyed needs at least 8")?,
+        key_bytes,
         keys: r.u32("producers.keys", 10_000, 1..=1_000_000, "different keys")?,
         partitioner,
-        batch_bytes: r.u32("producers.batch_bytes", 65_536, 128..=32 << 20, "largest batch before compression, bytes")?,
+        batch_bytes: r.u32(
+            "producers.batch_bytes",
+            batch_bytes,
+            128..=32 << 20,
+            "largest batch before compression, bytes; with `batch_records` 1 MB, or more if compressed",
+        )?,
         linger_ms: r.float("producers.linger_ms", 0.0, 0.0..=60_000.0, "milliseconds a batch waits for more records")?,
         compression: Compression::from_name(&compression).unwrap_or(Compression::None),
         in_flight: r.u32("producers.in_flight", 5, 1..=1_000, "produce requests in flight per connection")?,
@@ -302,7 +352,7 @@ fn key_distribution(r: &mut Reader, is_keyed: bool) -> Result<KeyDistribution, S
     let exponent = r.float("producers.key_exponent", 1.0, 0.0..=10.0, "zipf: the key of rank r has the weight 1 / r^exponent")?;
     match name.as_str() {
         "uniform" => Ok(KeyDistribution::Uniform),
-        _ if !is_keyed => Err(r.complain(key, "needs producers.partitioner = \"keyed\"")),
+        _ if !is_keyed => Err(r.complain(key, "needs producers.partitioner = \"keyed\", or producers.batch_records")),
         "zipf" => Ok(KeyDistribution::Zipf { exponent }),
         _ => Ok(KeyDistribution::RoundRobin),
     }
@@ -373,7 +423,7 @@ fn consumer(r: &mut Reader, name: &str) -> Result<Consumers, String> {
 
 fn generator(r: &mut Reader) -> Result<Generator, String> {
     Ok(Generator {
-        threads: r.u32("generator.threads", 1, 1..=256, "load threads")?,
+        threads: r.u32("generator.threads", 1, 1..=256, "load threads of each stream")?,
         spin_us: r.int("generator.spin_us", 0, 0..=1_000_000, "microseconds of busy waiting before each record")? as u64,
         cpus: r.cpus("generator.cpus", "CPUs of the load threads, such as `1` or `2-3,6`; empty: any")?,
         realtime: r.u32(

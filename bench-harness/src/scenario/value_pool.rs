@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::scenario::Filler;
 
 /// 2^64 divided by the golden ratio. Its multiples spread evenly, so that few records already have the wanted mix.
-const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(crate) const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// At least one value.
 #[derive(Clone, PartialEq)]
@@ -64,6 +64,22 @@ impl ValuePool {
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &[u8]> {
         self.values.iter().map(|range| &self.bytes[range.clone()])
+    }
+
+    /// The same sizes with other content, which `append` makes for a value of so many bytes.
+    pub(crate) fn refilled(&self, mut append: impl FnMut(&mut Vec<u8>, usize)) -> ValuePool {
+        let mut bytes = Vec::with_capacity(self.bytes.len());
+        let refill = |old: &Range<usize>| {
+            append(&mut bytes, old.len());
+            bytes.len() - old.len()..bytes.len()
+        };
+        let values = self.values.iter().map(refill).collect();
+        ValuePool { bytes, values, bounds: self.bounds.clone(), ..*self }
+    }
+
+    /// The memory that the values take.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
     }
 
     pub(crate) fn mean(&self) -> u32 {

@@ -16,12 +16,14 @@ const POOL_VALUES_MAX: usize = 1_000_000;
 const SIZES_MAX: usize = 100;
 /// Unless the scenario says otherwise, each size gets different values up to these bytes, so that a batch does not repeat one.
 const DIFFERENT_BYTES: usize = 4 << 20;
+const DIFFERENT_MIN: usize = 64;
 
 const BYTES: &str = "producers.value_bytes";
 const MIX: &str = "producers.value_mix";
 const SHARE: &str = "producers.random_share";
 const POOL: &str = "producers.value_pool";
 pub(super) const FILE: &str = "producers.payload_file";
+const COMPRESSED: &str = "producers.compressed_share";
 const LINES: &str = "producers.payload_lines";
 
 /// The values of a scenario.
@@ -29,6 +31,7 @@ pub(super) struct Values {
     pub(super) mean_bytes: u32,
     pub(super) filler: Filler,
     pub(super) pool: Option<Arc<ValuePool>>,
+    pub(super) compressed_share: Option<f64>,
 }
 
 /// One size of a mix.
@@ -38,7 +41,8 @@ struct Size {
     weight: f64,
 }
 
-pub(super) fn read(r: &mut Reader) -> Result<Values, String> {
+/// `batch_records` are the most records of a batch, if the scenario says so.
+pub(super) fn read(r: &mut Reader, batch_records: Option<u32>) -> Result<Values, String> {
     let bytes =
         r.int(BYTES, 1024, VALUE_BYTES_MIN as i64..=VALUE_BYTES_MAX as i64, "bytes of each value, delivery header included")? as usize;
     let mix = r.text(MIX, "", "sizes with their weights instead, such as `100:90, 4KiB:9, 1MB:1`")?;
@@ -48,8 +52,10 @@ pub(super) fn read(r: &mut Reader) -> Result<Values, String> {
         r.int(POOL, 0, 0..=POOL_VALUES_MAX as i64, "different values of each size; 0: enough that a batch repeats none")? as usize;
     let file = r.path(FILE, "a file that is the value instead, or a folder of such files; the delivery header replaces 32 bytes")?;
     let by_lines = r.flag(LINES, false, "each line of these files is a value")?;
+    let meaning = "with a codec, values get content whose batches shrink to this share of their bytes; 0: they get `filler`";
+    let compressed_share = Some(r.float(COMPRESSED, 0.0, 0.0..=1.5, meaning)?).filter(|share| *share > 0.0);
     let pool = if let Some(path) = file {
-        let mut others = [BYTES, MIX, SHARE, POOL, "producers.filler"].into_iter();
+        let mut others = [BYTES, MIX, SHARE, POOL, COMPRESSED, "producers.filler"].into_iter();
         if let Some(key) = others.find(|key| r.given().any(|given| given == *key)) {
             return Err(r.complain(key, format!("has no effect, because the values come from a file; --set {FILE}= drops the file")));
         }
@@ -61,14 +67,14 @@ pub(super) fn read(r: &mut Reader) -> Result<Values, String> {
             return Err(r.complain(BYTES, format!("has no effect beside {MIX}")));
         }
         let sizes = sizes(&mix).map_err(|why| r.complain(MIX, format!("{why}; for example \"100:90, 4KiB:10\"")))?;
-        generate(&sizes, filler, share, different).map_err(|why| r.complain(POOL, why))?
-    } else if share < 1.0 || different > 0 {
-        generate(&[Size { bytes, weight: 1.0 }], filler, share, different).map_err(|why| r.complain(POOL, why))?
+        generate(&sizes, filler, share, different, batch_records).map_err(|why| r.complain(POOL, why))?
+    } else if share < 1.0 || different > 0 || compressed_share.is_some() {
+        generate(&[Size { bytes, weight: 1.0 }], filler, share, different, batch_records).map_err(|why| r.complain(POOL, why))?
     } else {
-        return Ok(Values { mean_bytes: bytes as u32, filler, pool: None });
+        return Ok(Values { mean_bytes: bytes as u32, filler, pool: None, compressed_share });
     };
     r.settle(BYTES, pool.mean());
-    Ok(Values { mean_bytes: pool.mean(), filler, pool: Some(Arc::new(pool)) })
+    Ok(Values { mean_bytes: pool.mean(), filler, pool: Some(Arc::new(pool)), compressed_share })
 }
 
 /// The keys of a file that a key on the command line takes the place of.
@@ -76,7 +82,7 @@ pub(super) fn replaced_by(key: &str) -> &'static [&'static str] {
     match key {
         BYTES => &[MIX, FILE, LINES],
         MIX => &[BYTES, FILE, LINES],
-        FILE => &[BYTES, MIX, SHARE, POOL, "producers.filler"],
+        FILE => &[BYTES, MIX, SHARE, POOL, COMPRESSED, "producers.filler"],
         _ => &[],
     }
 }
@@ -89,23 +95,34 @@ fn check_size(bytes: usize) -> Result<(), String> {
 }
 
 fn sizes(mix: &str) -> Result<Vec<Size>, String> {
-    let size = |part: &str| {
+    let bytes = |size: &str| Unit::Bytes.parse(size).map(|bytes| bytes as usize).and_then(|bytes| check_size(bytes).map(|()| bytes));
+    Ok(weighted(mix, bytes)?.into_iter().map(|(bytes, weight)| Size { bytes, weight }).collect())
+}
+
+/// The sizes of `SIZE:WEIGHT, ...` that have a weight.
+pub(super) fn weighted<T>(mix: &str, size_of: impl Fn(&str) -> Result<T, String>) -> Result<Vec<(T, f64)>, String> {
+    let entry = |part: &str| {
         let (size, weight) = part.split_once(':').ok_or_else(|| format!("`{}` is not SIZE:WEIGHT", part.trim()))?;
-        let bytes = Unit::Bytes.parse(size)? as usize;
-        check_size(bytes).map_err(|why| format!("`{}` {why}", part.trim()))?;
+        let size = size_of(size).map_err(|why| if why.starts_with('`') { why } else { format!("`{}` {why}", part.trim()) })?;
         let number = weight.trim().trim_end_matches('%').trim().parse().ok().filter(|weight| (0.0..1e15).contains(weight));
-        Ok(Size { bytes, weight: number.ok_or_else(|| format!("`{}` is not a weight", weight.trim()))? })
+        Ok((size, number.ok_or_else(|| format!("`{}` is not a weight", weight.trim()))?))
     };
-    let mut sizes = mix.split(',').filter(|part| !part.trim().is_empty()).map(size).collect::<Result<Vec<Size>, String>>()?;
-    sizes.retain(|size| size.weight > 0.0);
+    let mut sizes = mix.split(',').filter(|part| !part.trim().is_empty()).map(entry).collect::<Result<Vec<(T, f64)>, String>>()?;
+    sizes.retain(|(_, weight)| *weight > 0.0);
     if !(1..=SIZES_MAX).contains(&sizes.len()) {
         return Err(format!("it needs 1 to {SIZES_MAX} sizes with a weight above 0"));
     }
     Ok(sizes)
 }
 
-fn generate(sizes: &[Size], filler: Filler, share: f64, different: usize) -> Result<ValuePool, String> {
-    let count_of = |size: &Size| if different > 0 { different } else { (DIFFERENT_BYTES / size.bytes).max(1) };
+fn generate(sizes: &[Size], filler: Filler, share: f64, different: usize, batch_records: Option<u32>) -> Result<ValuePool, String> {
+    let weights: f64 = sizes.iter().map(|size| size.weight).sum();
+    let count_of = |size: &Size| {
+        let most = (DIFFERENT_BYTES / size.bytes).max(1);
+        // Successive records come back to a value after more than a third of all.
+        let enough = batch_records.map_or(most, |records| (3.0 * f64::from(records) * size.weight / weights) as usize + DIFFERENT_MIN);
+        if different > 0 { different } else { enough.min(most) }
+    };
     let total: usize = sizes.iter().map(|size| size.bytes * count_of(size)).sum();
     if total > POOL_BYTES_MAX {
         return Err(format!("these values would take {} MiB of memory, and the limit is {}", total >> 20, POOL_BYTES_MAX >> 20));
@@ -178,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_thousand_records_of_any_strand_have_the_mix() {
-        let pool = generate(&sizes("100:90, 4KiB: 9%, 50kB:1, 70:0").expect("sound"), Filler::Random, 0.5, 3).expect("small");
+        let pool = generate(&sizes("100:90, 4KiB: 9%, 50kB:1, 70:0").expect("sound"), Filler::Random, 0.5, 3, None).expect("small");
         assert_eq!(pool.mean(), 959);
         for strand in [0, 1, 77_777] {
             let count = |bytes| (0..1_000).filter(|sequence| pool.len_of(strand, *sequence) == bytes).count();

@@ -6,14 +6,13 @@ use crate::adapter::Server;
 use crate::conclusion::{backlog_slope, decide};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
-use crate::objective::{Figures, Latency, Objective};
+use crate::objective::{Count, Figure, Figures, Latency, Objective, Term};
 use crate::result::RunResult;
 use crate::result::conclusion::{Conclusion, Holds};
-use crate::result::figures::metric;
 use crate::result::search::{Answer, Purpose, SloResult, Sure, Trial, Unmet};
 use crate::run::Progress;
 use crate::run::session::{self, Around};
-use crate::scenario::{Acks, Scenario, Shape};
+use crate::scenario::{Acks, Load, Scenario, Shape, Stream};
 
 pub use search::{Search, Step};
 
@@ -41,26 +40,39 @@ pub fn check(scenario: &Scenario, objective: &Objective, plan: &Plan) -> Result<
     if scenario.is_counted() {
         return refuse("the scenario ends after a number of records and has no histograms".into());
     }
-    if scenario.start_up.is_some() || scenario.producers.count == 0 {
+    if scenario.start_up.is_some() || scenario.producer_count() == 0 {
         return refuse("the scenario sends no records at a rate".into());
     }
     if scenario.backlog.is_some() {
         return refuse("the consumers pause for a backlog; add --set backlog.bytes=0".into());
     }
-    let reads = scenario.consumers.iter().any(|consumers| consumers.latency);
-    if let Some(latency) = objective.latencies().find(|l| metric(*l) == crate::result::Metric::E2eResponse).filter(|_| !reads) {
-        return refuse(format!("impossible: {latency} is not measured; the scenario needs [consumers.NAME] with latency = true"));
-    }
-    if let Some(latency) = objective.latencies().find(|latency| *latency != Latency::E2e && scenario.producers.acks == Acks::None) {
-        return refuse(format!("impossible: {latency} is not measured, because acks=0 has no responses; use e2e, or acks=1"));
-    }
-    if objective.text.contains("loss") && scenario.consumers.is_empty() {
-        return refuse("impossible: loss is not measured because the scenario has no consumers".into());
+    for term in &objective.terms {
+        let covered = || scenario.streams.iter().filter(|stream| term.covers(&stream.name));
+        if let Some(name) = term.stream.as_ref().filter(|_| covered().next().is_none()) {
+            let names: Vec<&str> = scenario.streams.iter().map(|stream| stream.name.as_str()).collect();
+            let others =
+                if scenario.has_named_streams() { format!("only {}", names.join(", ")) } else { "nor any [streams.NAME]".to_owned() };
+            return refuse(format!("there is no stream {name}, {others}"));
+        }
+        let whose = term.stream.as_ref().map_or("the scenario".to_owned(), |name| format!("the stream {name}"));
+        let mut consumers = covered().flat_map(|stream| &stream.consumers);
+        match term.figure.latency() {
+            Some(Latency::E2e) if !consumers.any(|set| set.latency) => {
+                return refuse(format!("impossible: e2e is not measured; {whose} needs [consumers.NAME] with latency = true"));
+            }
+            Some(latency) if latency != Latency::E2e && covered().all(|stream| stream.producers.acks == Acks::None) => {
+                return refuse(format!("impossible: {latency} is not measured, because acks=0 has no responses; use e2e, or acks=1"));
+            }
+            None if matches!(term.figure, Figure::Loss | Figure::Share(Count::Loss)) && consumers.next().is_none() => {
+                return refuse(format!("impossible: loss is not measured because {whose} has no consumers"));
+            }
+            _ => {}
+        }
     }
     if plan.floor > plan.ceiling {
         return refuse(format!("--min-rate {} is above --max-rate {}", plan.floor, plan.ceiling));
     }
-    let needed = seconds_for(objective, plan.ceiling);
+    let needed = seconds_for(scenario, objective, plan.ceiling);
     if needed > TRIAL_SECONDS_MAX {
         return refuse(format!(
             "impossible: p{} needs {:.0} s of samples even at {} records/s",
@@ -72,12 +84,22 @@ pub fn check(scenario: &Scenario, objective: &Objective, plan: &Plan) -> Result<
     Ok(())
 }
 
-/// Seconds that the samples of the objective's highest quantile take at a rate.
-fn seconds_for(objective: &Objective, rate: f64) -> f64 {
-    match objective.highest_quantile() {
-        0.0 => 0.0,
-        q => SPARE * crate::stats::latency::SAMPLES_BEYOND / (1.0 - q) / rate,
-    }
+/// Seconds that the samples of the objective's quantiles take, if all streams together have this rate.
+fn seconds_for(scenario: &Scenario, objective: &Objective, rate: f64) -> f64 {
+    let seconds = |term: &Term| {
+        let Figure::Quantile(latency, quantile) = term.figure else { return 0.0 };
+        let has_samples = |stream: &&Stream| term.covers(&stream.name) && (latency != Latency::E2e || !stream.consumers.is_empty());
+        let own: Option<f64> = scenario.streams.iter().filter(has_samples).map(|stream| stream.load.mean_rate()).sum();
+        let share = own.zip(scenario.mean_rate()).map_or(1.0, |(own, all)| own / all);
+        SPARE * crate::stats::latency::SAMPLES_BEYOND / (1.0 - quantile) / (share * rate)
+    };
+    objective.terms.iter().map(seconds).fold(0.0, f64::max)
+}
+
+/// The rate that a factor of 1 stands for; `None` if a search does not keep the scenario's load.
+pub(crate) fn base_rate(scenario: &Scenario) -> Option<f64> {
+    let is_kept = scenario.has_named_streams() || scenario.stream().load.shape == Shape::Constant;
+    scenario.mean_rate().filter(|_| is_kept).map(|rate| rate / scenario.scale)
 }
 
 /// Runs the search against a running server. `tell` is called after every trial. Raising `flag` ends the search with the complete trials,
@@ -94,8 +116,12 @@ pub fn run(
     check(scenario, objective, plan)?;
     let begun = interrupted_before(scenario, objective, &server.target().name());
     // Below this rate a trial would take too long.
-    let floor = plan.floor.max(seconds_for(objective, 1.0) / TRIAL_SECONDS_MAX);
-    let mut search = Search::new(scenario.load.rate.unwrap_or(plan.floor.max(1000.0)), floor, plan.ceiling);
+    let floor = plan.floor.max(seconds_for(scenario, objective, 1.0) / TRIAL_SECONDS_MAX);
+    let mut search = Search::new(
+        base_rate(scenario).map(|rate| rate * scenario.scale).or(scenario.stream().load.rate).unwrap_or(plan.floor.max(1000.0)),
+        floor,
+        plan.ceiling,
+    );
     let around = Around { probe: None, asks_nodes: true, objective: Some(objective.clone()), ..Around::default() };
     let mut lowest_unmet: Option<Unmet> = None;
     let (mut trials, mut durability) = (Vec::new(), String::new());
@@ -126,7 +152,8 @@ pub fn run(
         }
     };
     let target_sha256 = server.local().and_then(|local| local.sha256()).map(str::to_string);
-    Ok(SloResult { durability, answer, interrupted, ended, trials, lowest_unmet, target_sha256, ..begun })
+    let factor = answer.rate.zip(begun.base_rate).map(|(rate, base)| rate / base);
+    Ok(SloResult { durability, answer, factor, interrupted, ended, trials, lowest_unmet, target_sha256, ..begun })
 }
 
 const INTERRUPTED: &str = "interrupted before the end of the search";
@@ -146,6 +173,8 @@ pub(crate) fn interrupted_before(scenario: &Scenario, objective: &Objective, tar
         target: target.to_string(),
         objective: objective.text.clone(),
         answer: no_answer(INTERRUPTED),
+        base_rate: base_rate(scenario),
+        factor: None,
         interrupted: true,
         ended: None,
         trials: Vec::new(),
@@ -159,11 +188,14 @@ pub(crate) fn interrupted_before(scenario: &Scenario, objective: &Objective, tar
 }
 
 pub(crate) fn at_rate(scenario: &Scenario, rate: f64, objective: &Objective, plan: &Plan, first: bool) -> Scenario {
-    let mut scenario = scenario.clone();
-    scenario.load.rate = Some(rate);
-    scenario.settings.insert("load.rate".to_owned(), rate.to_string());
-    scenario.load.shape = Shape::Constant;
-    scenario.duration_s = f64::from(plan.trial_s).max(seconds_for(objective, rate)).ceil() as u32;
+    let duration_s = f64::from(plan.trial_s).max(seconds_for(scenario, objective, rate)).ceil() as u32;
+    let mut scenario = Scenario { duration_s, ..scenario.clone() };
+    if let Some(present) = scenario.mean_rate().filter(|_| scenario.has_named_streams()) {
+        scenario.scale_by(rate / present);
+    } else {
+        scenario.stream_mut().load = Load { rate: Some(rate), shape: Shape::Constant };
+        scenario.settings.insert("load.rate".to_owned(), rate.to_string());
+    }
     if !first {
         scenario.warmup_s = plan.warmup_s;
         scenario.warmup_max_s = plan.warmup_s;
@@ -181,7 +213,7 @@ pub fn judge(result: &RunResult, objective: &Objective, rate: f64, purpose: Purp
         met: holds == Holds::Met,
         cannot_tell: holds == Holds::CannotTell,
         terms,
-        delivered: result.figure(crate::objective::Figure::Delivered).unwrap_or(0.0),
+        delivered: result.figure(Figure::Delivered).unwrap_or(0.0),
         backlog_slope: backlog_slope(result).map(|(slope, _)| slope),
         reasons,
     }
@@ -260,6 +292,19 @@ mod tests {
         assert!(refused("latency", "p99.9999999(produce) <= 5ms").is_some_and(|why| why.contains("of samples even at")));
         assert_eq!(refused("latency", "p99(produce) <= 5ms"), None);
         assert_eq!(refused("end-to-end", "p99.9(e2e) <= 5ms and errors == 0"), None);
+    }
+
+    #[test]
+    fn streams_grow_by_one_factor_and_a_trial_lasts_until_the_thin_one_has_its_samples() {
+        let text = "[streams.thin]\nload.rate = 10\n[streams.bursts]\nload.rates = [980, 1000]";
+        let scenario = crate::scenario::of_text("t", text, vec!["scale=2".into()]).expect("sound");
+        let plan = Plan { floor: 10.0, ceiling: 1e6, trial_s: 10, warmup_s: 2 };
+        let trial = at_rate(&scenario, 4_000.0, &Objective::parse("p99(produce, thin) < 5ms").expect("parses"), &plan, false);
+        assert_eq!((base_rate(&scenario), trial.scale, trial.duration_s), (Some(1_000.0), 4.0, 30));
+        assert_eq!(trial.streams[0].load.shape, Shape::Replay { rates: vec![3_920.0, 4_000.0], each_s: 1.0 });
+        let refusal = |text| check(&scenario, &Objective::parse(text).expect("parses"), &plan).expect_err(text).to_string();
+        assert!(refusal("errors(think) == 0").ends_with("there is no stream think, only bursts, thin"));
+        assert!(refusal("p50(e2e, thin) < 1s").contains("the stream thin needs [consumers.NAME]"));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! assumption about the distribution, too narrow for few pairs) and Student's t (wide for few pairs, assumes a normal distribution). The
 //! resampling has a fixed seed, so the result is repeatable.
 
+pub mod gate;
 pub mod latency;
 pub mod quiet;
 pub mod steady;

@@ -58,7 +58,7 @@ impl<'a> Prepared<'a> {
         };
         let payloads = dir.path().join("payloads");
         if tool.json {
-            fs::write(&payloads, words::json_lines(scenario.producers.value_bytes as usize)).map_err(failed)?;
+            fs::write(&payloads, words::json_lines(scenario.stream().producers.value_bytes as usize)).map_err(failed)?;
         }
         fs::write(dir.path().join(words::APPLICATION.0), words::APPLICATION.1).map_err(failed)?;
         let job =

@@ -52,7 +52,7 @@ pub(super) fn argv(scenario: &Scenario, tool: &Tool, job: &Job<'_>) -> Vec<Strin
     add(&format!("{JAVA} -cp"), &job.libs.join("*").display());
     if tool.program == Program::JavaApplication {
         let (source, settings) = (job.payloads.with_file_name(APPLICATION.0), job.config.unwrap_or(Path::new("/dev/null")));
-        let rate = scenario.load.rate.unwrap_or(f64::MAX);
+        let rate = scenario.stream().load.rate.unwrap_or(f64::MAX);
         let words: [&dyn ToString; _] = [&source.display(), &job.bootstrap, &job.topic, &job.records, &rate, &job.payloads.display()];
         words.into_iter().for_each(|word| add("", word));
         add("", &settings.display());
@@ -60,11 +60,11 @@ pub(super) fn argv(scenario: &Scenario, tool: &Tool, job: &Job<'_>) -> Vec<Strin
         return argv;
     }
     if tool.program == Program::JavaProducer {
-        add("org.apache.kafka.tools.ProducerPerformance --throughput", &scenario.load.rate.unwrap_or(-1.0));
+        add("org.apache.kafka.tools.ProducerPerformance --throughput", &scenario.stream().load.rate.unwrap_or(-1.0));
         if tool.json {
             add("--payload-file", &job.payloads.display());
         } else {
-            add("--record-size", &scenario.producers.value_bytes);
+            add("--record-size", &scenario.stream().producers.value_bytes);
         }
         // This client takes all settings after one option.
         super::pairs(&tool.config).enumerate().for_each(|(i, pair)| add(if i == 0 { "--command-property" } else { "" }, &pair));

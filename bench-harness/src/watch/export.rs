@@ -103,7 +103,7 @@ fn text(ledger: &Ledger) -> String {
     out.family("errors_total", "counter", "Errors of requests and connections, also those that a retry has mended.", errors);
     let shares = WINDOWS.into_iter().filter_map(|(name, seconds)| Some((label("window", name), ledger.availability(seconds)?)));
     out.family("availability_ratio", "gauge", "Share of the due records that were received within the timeout.", shares);
-    let budgets = || ledger.budgets.iter().map(|budget| (label("term", budget.term), budget));
+    let budgets = || ledger.budgets.iter().map(|budget| (label("term", &budget.term), budget));
     let limits = budgets().map(|(term, budget)| (term, budget.term.value / 1e9));
     out.family("objective_seconds", "gauge", "The limit of each percentile in the objective.", limits);
     let help = "Due records that were above that limit, or failed.";

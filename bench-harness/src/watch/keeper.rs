@@ -233,7 +233,7 @@ impl Keeper {
             |node: &i32| spared.drained.contains(node) || spared.sick.contains(node) || emptied.get(node) == Some(&Spare::Emptied);
         let takers = Vec::from_iter(layout.brokers.iter().copied().filter(|node| !is_spared(node)));
         let takers = if takers.is_empty() { &layout.brokers } else { &takers };
-        let topic = &self.settings.scenario.topic;
+        let topic = &self.settings.scenario.stream().topic;
         let partitions = takers.len().clamp(1, PARTITIONS_MAX as usize) as u32;
         let replication = usize::try_from(topic.replication).unwrap_or(takers.len().clamp(1, REPLICAS));
         // The server's own choice regards racks.
@@ -285,7 +285,7 @@ impl Keeper {
     /// Adds replicas once the cluster has the nodes for them, unless the user has chosen their number.
     fn grow(&mut self, admin: &mut Admin, layout: &Layout) {
         let growth = self.placement.growth(now_ns(), layout);
-        let Some((_, replicas)) = growth.first().filter(|_| self.settings.scenario.topic.replication < 0) else { return };
+        let Some((_, replicas)) = growth.first().filter(|_| self.settings.scenario.stream().topic.replication < 0) else { return };
         let (topic, count) = (&self.settings.topic, replicas.len());
         let partitions = list(&Vec::from_iter(growth.iter().map(|(index, _)| *index)));
         let line = match admin.reassign(topic, &growth) {

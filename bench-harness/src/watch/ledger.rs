@@ -114,7 +114,7 @@ impl Ledger {
     pub(super) fn new(objective: &Objective, rate: u32, period_s: u32, timeout_s: u32) -> Ledger {
         let budget = |term: &Term| match (term.figure, term.comparison) {
             (Figure::Quantile(_, quantile), Comparison::Below | Comparison::AtMost) => {
-                Some(Budget { term: *term, allowed: 1.0 - quantile, slow: 0, recent: VecDeque::new() })
+                Some(Budget { term: term.clone(), allowed: 1.0 - quantile, slow: 0, recent: VecDeque::new() })
             }
             _ => None,
         };

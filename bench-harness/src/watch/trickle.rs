@@ -34,7 +34,7 @@ impl Trickle {
         first_s: u32,
         start_ns: u64,
     ) -> Result<Trickle, BenchError> {
-        let mut plan = Plan::new(&settings.scenario.spread_over(topology.partitions), crate::run::new_run_id(), None, u64::MAX);
+        let mut plan = Plan::new(&settings.scenario.spread_over(topology.partitions), 0, crate::run::new_run_id(), None, u64::MAX);
         plan.is_endless = true;
         let shared = Arc::new(Shared::new(start_ns, topology));
         shared.start_at(start_ns);

@@ -167,6 +167,10 @@ fn sample_compare() -> CompareResult {
         verdict: stats::verdict(ratio, None, better),
     };
     CompareResult {
+        objective: None,
+        answers: None,
+        gate: None,
+        streams: Vec::new(),
         schema: 1,
         tool_version: "0".into(),
         scenario: "sample".into(),

@@ -87,10 +87,10 @@ fn a_workload_and_a_driver_mean_what_they_mean_to_the_benchmark() {
     let heading = "4,000 records/s of 200 bytes, 2 topics of 3 partitions with 3 replicas, 6 producers, acks=1, linger 3 ms, 10,000 keys, \
         4 groups of 2 consumers (new protocol)";
     assert_eq!(s.title, heading);
-    assert_eq!((s.duration_s, s.warmup_s, s.topic.config["min.insync.replicas"].as_str()), (120, 60, "2"));
-    let p = &s.producers;
+    assert_eq!((s.duration_s, s.warmup_s, s.stream().topic.config["min.insync.replicas"].as_str()), (120, 60, "2"));
+    let p = &s.stream().producers;
     assert_eq!((p.per_topic, p.idempotent, p.batch_bytes, p.key_distribution), (true, false, 200_000, KeyDistribution::RoundRobin));
-    let set = &s.consumers[0];
+    let set = &s.stream().consumers[0];
     assert_eq!((set.per_topic, set.protocol, set.commit_ms, set.partition_max_bytes), (true, GroupProtocol::Consumer, 0, 4_000_000));
     assert_eq!(s.brokers.as_deref(), Some("a.example:9092,b.example:9092"));
     let unused = [
@@ -171,23 +171,26 @@ fn payloads_backlogs_and_the_keys_of_forks_are_taken() {
     let mixed = with("messageSize: 200", "messageSizeDistribution:\n  0-200: 3\n  1KB-3KB: 1", "").expect("sound");
     assert!(mixed.title.contains("of 100 bytes to 2 KiB (mean 587 bytes)"), "{}", mixed.title);
     let existing = with("topics: 2", "existingTopicList:\n- a\n- b\n- c", "").expect("sound");
-    assert_eq!((existing.producers.count, existing.topic.config.len(), existing.topic.replication), (9, 0, -1));
+    assert_eq!((existing.stream().producers.count, existing.stream().topic.config.len(), existing.stream().topic.replication), (9, 0, -1));
     assert!(existing.unused.contains(&"d.yaml:6: min.insync.replicas: existing topics are used as they are".to_owned()));
     let unlimited = with("4000", "0", "").expect("sound");
-    assert!(unlimited.load.rate.is_none() && unlimited.unused.iter().any(|line| line.starts_with("w.yaml:13: producerRate")));
+    assert!(unlimited.stream().load.rate.is_none() && unlimited.unused.iter().any(|line| line.starts_with("w.yaml:13: producerRate")));
     assert!(with("4000", "0", "load.rate=5").is_ok_and(|s| s.unused.iter().all(|line| !line.contains("producerRate"))));
     let misspelt = with("keyDistributor", "keyDistributer", "").expect("sound");
     assert!(misspelt.unused[0].ends_with("did you mean keyDistributor?"), "{:?}", misspelt.unused);
     let of_transactions = DRIVER.replace("kafka.Kafka", "redpanda.tx.Redpanda").replace("acks=1", "acks=all") + "requestsPerTransaction: 7";
     let transactional = desk.workload(WORKLOAD, &of_transactions, "").expect("sound");
-    assert_eq!((transactional.producers.transactions.map(|own| own.records), transactional.consumers[0].commit_ms), (Some(7), 5_000));
+    assert_eq!(
+        (transactional.stream().producers.transactions.map(|own| own.records), transactional.stream().consumers[0].commit_ms),
+        (Some(7), 5_000)
+    );
 
     let from_file = WORKLOAD.replace("useRandomizedPayloads: true", "payloadFile: payload/order.data");
     let below = desk.write("workloads/orders/w.yml", from_file).to_string_lossy().into_owned();
     desk.write("payload/order.data", [7; 200]);
-    assert!(desk.load(&below, "", &ClientFiles::default()).is_ok_and(|s| s.producers.pool.is_some()));
+    assert!(desk.load(&below, "", &ClientFiles::default()).is_ok_and(|s| s.stream().producers.pool.is_some()));
     let replaced = desk.load(&below, "producers.value_bytes=64", &ClientFiles::default()).expect("sound");
-    assert!(replaced.producers.pool.is_none() && replaced.unused.iter().any(|line| line.contains("payloadFile")));
+    assert!(replaced.stream().producers.pool.is_none() && replaced.unused.iter().any(|line| line.contains("payloadFile")));
     desk.write("payload/order.data", [7; 201]);
     assert!(desk.load(&below, "", &ClientFiles::default()).is_err_and(|error| error.contains("has a payload of 201 bytes")));
 }
@@ -199,7 +202,10 @@ fn each_setting_of_a_producer_is_used_or_named() {
         schema.registry.basic.auth=secret\nbatch.size=0\nbootstrap.servers=h:1\nsession.timeout.ms=9000\nisolation.level=read_committed";
     let s = desk.properties("end-to-end", text, "producers.linger_ms=2 topic.partitions=4").expect("sound");
     assert_eq!(s.title, "5,000 records/s of 1 KiB, 4 partitions, 1 producer, acks=1, linger 2 ms, lz4, 1 consumer (read_committed)");
-    assert_eq!((s.producers.idempotent, s.producers.batch_bytes, s.producers.in_flight, s.brokers), (false, 128, 1_000, None));
+    assert_eq!(
+        (s.stream().producers.idempotent, s.stream().producers.batch_bytes, s.stream().producers.in_flight, s.brokers),
+        (false, 128, 1_000, None)
+    );
     let unused = [
         "p:2: linger.ms: the command line sets producers.linger_ms",
         "p:4: max.in.flight: the load tester takes only 1 to 1000",
@@ -209,7 +215,7 @@ fn each_setting_of_a_producer_is_used_or_named() {
     ];
     assert_eq!(s.unused, unused);
     let s = desk.properties("latency", "enable.idempotence=true", "").expect("sound");
-    assert_eq!((s.producers.acks, s.producers.idempotent), (Acks::All, true));
+    assert_eq!((s.stream().producers.acks, s.stream().producers.idempotent), (Acks::All, true));
     assert!(desk.properties("java-1k", "acks=1\nmax.block.ms=5", "").is_ok_and(|s| s.unused.is_empty()), "a stock client gets the file");
 }
 

@@ -1,0 +1,89 @@
+//! The first lines of a comparison's report: whether it is fair, and each side's answer, promise and cost.
+
+use std::fmt::Write;
+
+use super::page::escape;
+use super::{conclusion, number, promise};
+use crate::result::comparison::{CompareResult, Side};
+use crate::result::conclusion::Holds;
+use crate::result::figures::HIGHEST_RATE;
+
+/// The typical value of a figure on one side; with levels at the highest.
+fn value(result: &CompareResult, side: Side, figure: &str) -> Option<f64> {
+    result.rows.iter().rfind(|row| row.figure == figure).and_then(|row| [row.a, row.b][side as usize])
+}
+
+/// A side's answer to the objective in one line.
+fn answer(result: &CompareResult, side: Side) -> Option<(Holds, String)> {
+    let objective = result.objective.as_ref()?;
+    let Some(own) = result.answers.as_ref().map(|answers| &answers[side as usize]) else {
+        return Some(match value(result, side, HIGHEST_RATE) {
+            Some(rate) => (Holds::Met, format!("met {objective} up to about {} records/s", number(rate))),
+            None => (Holds::Missed, format!("met {objective} at no rate that was tried")),
+        });
+    };
+    let measured = own.conclusion.terms.iter().map(|term| if term.measured.is_some() { term.shown.as_str() } else { "too little" });
+    let (holds, measured) = (own.conclusion.holds, measured.collect::<Vec<_>>().join(", "));
+    Some((holds, format!("{holds}: {objective} (measured {measured}; {} of {} blocks met it alone)", own.blocks_met, own.blocks)))
+}
+
+fn cost(result: &CompareResult, side: Side) -> String {
+    let figures = [
+        ("server CPU % of a core", "% of a core"),
+        ("server CPU s/M records", "CPU-s per million records"),
+        ("server RSS MB", "MB of memory"),
+        ("server disk writes bytes/byte in", "bytes to disk per byte"),
+    ];
+    let known = figures.iter().filter_map(|(figure, unit)| Some(format!("{} {unit}", number(value(result, side, figure)?))));
+    match known.collect::<Vec<_>>().join(", ") {
+        known if !known.is_empty() => known,
+        _ if result.sides()[side as usize].1.is_elsewhere() => {
+            "not measured, because the load tester has not started this server".to_owned()
+        }
+        _ => "not measured".to_owned(),
+    }
+}
+
+/// Label, and the text for A and for B.
+fn facts(result: &CompareResult) -> [(&'static str, [String; 2]); 2] {
+    let promises = result.sides().map(|(_, target)| format!("{}; nodes {}", promise::words(&target.promise), target.brokers));
+    [("promise", promises), ("cost", [Side::A, Side::B].map(|side| cost(result, side)))]
+}
+
+pub(super) fn text(result: &CompareResult) -> String {
+    let mut out = String::new();
+    out.extend(promise::warning(result).map(|warning| warning + "\n"));
+    for (side, target) in result.sides() {
+        out.extend(answer(result, side).map(|(_, line)| format!("{side}, {}, {line}\n", target.name)));
+    }
+    for (label, sides) in facts(result) {
+        let _ = writeln!(out, "{label:<12}A: {}\n{:<12}B: {}", sides[0], "", sides[1]);
+    }
+    for ((side, target), own) in result.sides().into_iter().zip(result.answers.iter().flatten()) {
+        let _ = write!(out, "\n{side}, {}:\n{}", target.name, conclusion::evidence(&own.conclusion));
+    }
+    out + "\n"
+}
+
+pub(super) fn html(result: &CompareResult) -> String {
+    let mut out = String::new();
+    let warning = promise::warning(result).map(|warning| escape(&warning.replace('`', "")));
+    out.extend(warning.map(|warning| format!("<div class=\"verdict bad\" id=\"promises\"><strong>{warning}</strong></div>")));
+    for (side, target) in result.sides() {
+        let Some((holds, line)) = answer(result, side) else { continue };
+        let line = escape(&format!("{side}, {}, {line}", target.name));
+        let _ = write!(out, "<div class=\"{}\" id=\"answer-{side}\"><strong>{line}</strong></div>", conclusion::class(holds));
+    }
+    let [a, b] = result.sides().map(|(side, target)| escape(&format!("{side}, {}", target.name)));
+    let _ = write!(out, "<table class=\"words\"><tr><th></th><th>{a}</th><th>{b}</th></tr>");
+    for (label, [a, b]) in facts(result) {
+        let _ = write!(out, "<tr><th>{label}</th><td>{}</td><td>{}</td></tr>", escape(&a), escape(&b));
+    }
+    out.push_str("</table>");
+    out.extend(result.gate.as_ref().map(super::gate::html));
+    for ((side, target), own) in result.sides().into_iter().zip(result.answers.iter().flatten()) {
+        let heading = escape(&format!("{side}, {}: {}", target.name, own.conclusion.holds));
+        let _ = write!(out, "<h2>{heading}</h2>{}", conclusion::lists(&own.conclusion));
+    }
+    out
+}
