@@ -39,6 +39,12 @@ pub(super) fn undue_share(result: &RunResult) -> f64 {
     number(result, "producers.linger_ms").unwrap_or(0.0) / 1e3 / result.measured.seconds
 }
 
+/// Whether nobody writes transactions to its topics.
+pub(super) fn has_no_transactions(result: &RunResult) -> bool {
+    let keys = [("topic.existing", ""), ("producers.transaction_records", "0"), ("producers.transaction_ms", "0")];
+    keys.iter().all(|(key, none)| result.settings.get(*key).is_some_and(|value| value == none))
+}
+
 fn wait(ns: f64, reason: &str, keys: &str) -> Wait {
     Wait { ns, sentence: format!("The run's own settings make records wait up to {} {reason}. Lower {keys}.", show_time(ns)) }
 }

@@ -157,6 +157,9 @@ fn in_cluster(result: &RunResult, sampled: &Sampled, client: &Client, slow: Opti
     let samples = &bearing(&sampled.samples, result, client, slow);
     let apis: &[Api] = if client.figure.latency() == Some(Latency::E2e) { &Api::ALL } else { &[Api::Produce] };
     let mut parts: Vec<Part> = apis.iter().filter_map(|api| part(samples, *api, client.figure)).collect();
+    // Only the readers of another stream can have waited for a transaction.
+    let is_foreign = |verdict: &Verdict| verdict.cause == Cause::OpenTransaction && asked::has_no_transactions(result);
+    parts.retain(|part| part.report.api == Api::Produce || !part.report.verdict.as_ref().is_some_and(is_foreign));
     let missing: Vec<i32> = samples.missing.iter().map(|missing| missing.node).collect();
     if parts.is_empty() {
         let lacking = if missing.is_empty() { String::new() } else { format!(" Those of {} are missing.", named(&missing)) };

@@ -42,12 +42,14 @@ pub(crate) fn conclude(result: &RunResult, objective: &Objective, sampled: &Resu
 
 fn explain_term(result: &RunResult, term: &Term, sampled: &Result<Sampled, Unsampled>) -> Explained {
     let (subject, whose) = streams::subject(result, term);
-    let explanation = explain::explain(subject, term.figure, sampled);
+    let of_stream = sampled.as_ref().ok().and_then(|sampled| sampled.streams.get(term.stream.as_ref()?)).cloned().map(Ok);
+    let explanation = explain::explain(subject, term.figure, of_stream.as_ref().unwrap_or(sampled));
     let mut time: Vec<String> = whose.into_iter().chain(streams::bursts(result, term)).chain(explanation.sentences).collect();
     if let Some(first) = time.first_mut().filter(|_| !result.streams.is_empty()) {
         *first = format!("{}: {first}", term.subject());
     }
-    time.extend((sampled.is_ok() && result.streams.len() > 1).then(|| "The broker's figures are those of all streams.".to_owned()));
+    let is_of_all = sampled.is_ok() && of_stream.is_none() && result.streams.len() > 1;
+    time.extend(is_of_all.then(|| "The broker's figures are those of all streams.".to_owned()));
     Explained {
         stream: term.stream.clone(),
         excess: result.part(term.stream.as_deref()).figure(term.figure).unwrap_or_default() / term.value,

@@ -3,7 +3,7 @@
 use crate::result::disk::DiskProbes;
 use crate::result::figures::{Named, comparable, server_cost};
 use crate::result::floor::{Distance, Limit};
-use crate::result::{RunResult, TargetInfo};
+use crate::result::{Counts, RunResult, TargetInfo};
 use crate::stats::{Better, median};
 
 /// From this share on, a resource counts as used up.
@@ -55,7 +55,8 @@ impl Limit {
         // A thread that spins is busy at any load.
         let client = run.generator.busiest_thread.filter(|_| run.generator.spin_us == 0);
         let (counts, is_paced) = (&run.measured.counts, run.is_paced());
-        let keeps_schedule = is_paced && counts.scheduled > 0 && counts.acked as f64 >= 0.99 * counts.scheduled as f64;
+        let has_kept = |counts: &Counts| counts.acked as f64 >= 0.99 * counts.scheduled as f64;
+        let keeps_schedule = is_paced && counts.scheduled > 0 && run.parts().all(|(_, own)| has_kept(&own.measured.counts));
         let disk_busy = server.and(cost.host.disk_busy_s).map(|busy_s| (busy_s / cost.seconds).min(1.0));
         let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk], disk_busy) }.to_owned();
         Some(Limit { cause, client, cpu, disk, disk_busy })

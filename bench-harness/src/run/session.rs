@@ -25,7 +25,7 @@ use crate::result::disk::DiskProbes;
 use crate::result::figures::SHARE_OF_CAP;
 use crate::result::floor::Limit;
 use crate::run::{self, Cues, Progress, Spread};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Stream};
 use crate::stages::sampled::{Sampled, Unsampled};
 use crate::stages::{Scrape, StageReport, measured};
 use crate::target::Target;
@@ -35,6 +35,9 @@ const SCRAPE_GRACE: Duration = Duration::from_millis(200);
 
 /// A shorter standstill gets no note.
 const NOTED_US_MIN: u64 = 50_000;
+
+/// A node counts four kinds of requests apart. One is the whole run, and one is left for a watcher.
+const STREAMS_ASKED_MAX: usize = 2;
 
 /// Measurements around a run.
 #[derive(Clone, Debug)]
@@ -145,17 +148,28 @@ pub(crate) fn observe(
         (Some(_), true) => Spread::Shards,
     };
     let (mut subject, mut asking, mut sampled) = (None, None, None);
+    let (mut of_streams, mut asking_streams) = (Vec::new(), Vec::new());
     let outcome = run::run_on_cue(scenario, server.target(), flag, cues, spread, &mut |event| {
         match event {
             Progress::TopicsReady(topology) if asks_nodes => {
                 let own =
                     subject.insert(Subject { topology: Arc::new(topology.clone()), scope: scope(scenario, topology, cues.is_some()) });
+                of_streams = subjects_of_streams(scenario, around.objective.as_ref(), own);
                 // A node that stands still when the measured phase begins then counts the run's requests already.
-                drop((scenario.warmup_s > 0).then(|| Asking::begin(own.clone())));
+                for one in of_streams.iter().map(|(_, one)| one).chain([&*own]).filter(|_| scenario.warmup_s > 0) {
+                    drop(Asking::begin(one.clone()));
+                }
             }
-            Progress::LoadEnded => sampled = asking.take().filter(|_| !interrupt::is_raised(flag)).map(|asking: Asking| asking.end(flag)),
+            Progress::LoadEnded => {
+                sampled = asking.take().filter(|_| !interrupt::is_raised(flag)).map(|asking: Asking| asking.end(flag));
+                if let Some(Ok(sampled)) = &mut sampled {
+                    let end = |(name, asking): (String, Asking)| Some((name, asking.end(flag).ok()?));
+                    sampled.streams = asking_streams.drain(..).filter_map(end).collect();
+                }
+            }
             Progress::PhaseStarted("measured") => {
                 asking = subject.clone().map(Asking::begin);
+                asking_streams = of_streams.iter().cloned().map(|(name, one)| (name, Asking::begin(one))).collect();
                 observer.begin(count_calls);
             }
             Progress::PhaseEnded("measured") => observer.end(),
@@ -191,6 +205,10 @@ pub(crate) fn observe(
         let topics = cues.is_none().then_some(&topology.topics[..]);
         let is_alone = scope.is_everything() && scenario.neighbour.is_none();
         sampled.is_mixed = !is_alone && measured::is_mixed(&sampled.samples, topics, scope.client.as_deref(), produces);
+        for (name, own) in &mut sampled.streams {
+            let produces = result.part(Some(name)).measured.counts.produce_requests;
+            own.is_mixed = measured::is_mixed(&own.samples, topics, scope.client.as_deref(), Some(produces));
+        }
         let versions: BTreeSet<String> = sampled.samples.nodes.iter().map(version_of).collect();
         let modes: BTreeSet<String> = sampled.samples.nodes.iter().filter_map(io_of).collect();
         if !modes.is_empty() {
@@ -215,6 +233,18 @@ fn scope(scenario: &Scenario, topology: &Topology, has_other_hosts: bool) -> Sco
     }
     let topic = topology.topics.first().filter(|_| topology.topics.len() == 1 && !has_other_hosts).cloned();
     Scope { topic, client: scenario.tool.is_none().then(|| crate::identity::client_id().to_owned()) }
+}
+
+/// The streams that an objective names and whose requests a node can count apart, which it does by topic.
+fn subjects_of_streams(scenario: &Scenario, objective: Option<&Objective>, whole: &Subject) -> Vec<(String, Subject)> {
+    let is_named = |name: &str| objective.iter().flat_map(|it| &it.terms).any(|term| term.stream.as_deref() == Some(name));
+    let mut topics = whole.topology.topics.iter();
+    let subject = |stream: &Stream| {
+        let last = topics.nth(stream.topic.count as usize - 1)?;
+        let scope = Scope { topic: Some(last.clone()), ..whole.scope.clone() };
+        (stream.topic.count == 1 && is_named(&stream.name)).then(|| (stream.name.clone(), Subject { scope, ..whole.clone() }))
+    };
+    scenario.streams.iter().filter(|_| scenario.streams.len() > 1).filter_map(subject).take(STREAMS_ASKED_MAX).collect()
 }
 
 /// Names the times in which the server stood still. A closed loop sends next to nothing meanwhile, so its percentiles hide them.

@@ -155,7 +155,8 @@ impl Stream {
         parts.push(counted(p.count.into(), "producer"));
         parts.push(if p.acks == Acks::All { "acks=all".to_owned() } else { format!("acks={}", p.acks.code()) });
         parts.push(match (&p.batches, self.load.rate) {
-            (Some(batches), _) => format!("{} records/batch", number(batches.mean_records())),
+            (Some(batches), _) if batches.most_records() == 1 => "single records".to_owned(),
+            (Some(batches), _) => format!("batches of {} records", number(batches.mean_records())),
             (None, Some(_)) => format!("linger {} ms", p.linger_ms),
             // Without a rate every batch is full at once.
             (None, None) => format!("batches of {}", size(p.batch_bytes.into())),

@@ -28,6 +28,9 @@ pub(crate) struct Sampled {
     /// Sentences on the nodes whose samples cover other seconds than the measured ones.
     #[serde(skip)]
     pub(crate) inexact: Vec<String>,
+    /// The same for the requests of some streams alone, by name.
+    #[serde(skip)]
+    pub(crate) streams: BTreeMap<String, Sampled>,
 }
 
 /// A node whose address and data directory are both on this host.
