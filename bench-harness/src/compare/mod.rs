@@ -31,7 +31,7 @@ use crate::probe;
 use crate::result::comparison::{Block, CompareResult, End, Levels, Measured, Side, WarmBlock, WarmUp};
 use crate::result::disk::DiskProbes;
 use crate::result::floor::Limit;
-use crate::result::validity::is_only_late;
+use crate::result::validity::{NOTE_ON_LOAD, is_only_late};
 use crate::result::{Metric, RunResult, TargetInfo, figures};
 use crate::run::Progress;
 use crate::run::session::{self, Around};
@@ -388,6 +388,9 @@ impl Collected {
         let mut rows = rows(&self.blocks, &self.better, plan.seed);
         let mut notes = notes(scenario, plan, &self.warm_up, &self.targets);
         notes.extend(self.steal.void_verdicts(&mut rows));
+        // An answer has them among its own notes.
+        let of_load = self.blocks.iter().take(usize::from(plan.around.objective.is_none())).flat_map(|first| &first.verdict.notes);
+        notes.extend(of_load.filter(|note| note.contains(NOTE_ON_LOAD)).cloned());
         let mut against = complaints(&self.blocks);
         against.extend(complaints(&self.capacity_blocks).into_iter().map(|complaint| format!("capacity: {complaint}")));
         against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));

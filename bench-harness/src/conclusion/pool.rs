@@ -20,7 +20,7 @@ pub(crate) struct Pool {
     sum: RunResult,
     found: Findings,
     blocks: u32,
-    met: u32,
+    missed: u32,
     /// By stream: the name of the block with its highest latency, and the explanation of that.
     worst: BTreeMap<Option<String>, (String, Explained)>,
 }
@@ -31,12 +31,13 @@ impl Pool {
         let Some(own) = &result.objective else { return };
         add_up(&mut self.sum, result);
         self.sum.verdict.reasons.extend(result.verdict.reasons.iter().find(|reason| reason.starts_with(LATE)).cloned());
+        self.sum.verdict.notes.clone_from(&result.verdict.notes);
         let Findings { faults, doubts } = of_load(result, objective);
         for (all, more) in [(&mut self.found.faults, faults), (&mut self.found.doubts, doubts)] {
             all.extend(more.iter().map(|why| format!("{block}: {why}")));
         }
         self.blocks += 1;
-        self.met += u32::from(own.holds == Holds::Met);
+        self.missed += u32::from(own.holds == Holds::Missed);
         for explained in &own.explained {
             if self.worst.get(&explained.stream).is_none_or(|(_, worst)| explained.excess > worst.excess) {
                 self.worst.insert(explained.stream.clone(), (block.to_owned(), explained.clone()));
@@ -58,7 +59,7 @@ impl Pool {
             conclusion.add(explained);
             conclusion.time.extend((self.blocks > 1).then(|| format!("That is from the worst block, {block}.")));
         }
-        Answer { conclusion, blocks: self.blocks, blocks_met: self.met }
+        Answer { conclusion, blocks: self.blocks, blocks_missed: self.missed }
     }
 }
 

@@ -11,6 +11,7 @@ use super::keys::Keys;
 use super::payload::STAMP_BYTES;
 use super::template::{Extent, Fill, Intended, Template};
 use crate::number::number;
+use crate::result::validity::NOTE_ON_LOAD;
 use crate::scenario::value_pool::{FillerBytes, GOLDEN, ValuePool};
 use crate::scenario::{Filler, Producers, Stream};
 
@@ -48,7 +49,8 @@ pub(super) fn fit(stream: &Stream, keys: &Keys) -> Option<Fitted> {
     }
     let (share, pool) = best?;
     let [reached, asked] = [share, wanted].map(number);
-    let note = format!("batches compress to {reached} of their bytes instead of {asked}: no content of the values comes nearer");
+    let note =
+        format!("{NOTE_ON_LOAD}batches compress to {reached} of their bytes instead of {asked}: no content of the values comes nearer");
     Some(Fitted { pool, note: ((share / wanted - 1.0).abs() > TOLERATED).then_some(note) })
 }
 

@@ -13,7 +13,8 @@
 //! | `throughput` | `/s`, `kB/s`, `MB/s`, `GB/s` | acknowledged records or record bytes per second |
 //! | `delivered` | `%` | acknowledged records over scheduled ones |
 //!
-//! A figure may be that of one stream: `p99(e2e, orders)`, `throughput(orders)`. Times take `ns`, `us`, `ms`, `s`; counts may end in `k` or `M`.
+//! A figure may be that of one stream: `p99(e2e, orders)`, `throughput(orders)`.
+//! Times take `ns`, `us`, `ms`, `s`; counts may end in `k` or `M`.
 
 mod parse;
 

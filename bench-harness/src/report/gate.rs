@@ -22,6 +22,10 @@ fn lines(gate: &Gate) -> Vec<String> {
         let ratio = one.ratio.map_or(String::new(), |[point, low, high]| format!(" {point:.3} x [{low:.3}, {high:.3}],"));
         format!("{}:{ratio} {}{}", one.figure, one.outcome, one.why.as_ref().map_or(String::new(), |why| format!(": {why}")))
     };
+    let common = gate.figures.first().and_then(|first| first.why.as_ref());
+    if let Some(why) = common.filter(|_| gate.figures.iter().all(|one| one.ratio.is_none() && one.why.as_ref() == common)) {
+        return gate.reasons.iter().chain([why]).cloned().collect();
+    }
     let mut figures: Vec<&Gated> = gate.figures.iter().collect();
     figures.sort_by_key(|one| std::cmp::Reverse(one.outcome));
     gate.reasons.iter().cloned().chain(figures.into_iter().map(line)).collect()

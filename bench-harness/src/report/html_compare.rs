@@ -55,7 +55,7 @@ pub fn page_of(result: &CompareResult) -> String {
     page(&title, &body, result, &format!("{}-compare.json", result.scenario))
 }
 
-/// One stream: what it is, and its latency on both sides over the measured seconds. The rate has a plot if it changes.
+/// One stream: what it is, and its latency on both sides over the measured seconds. The rate has a plot if it has bursts.
 fn over_time(result: &CompareResult, course: &Course) -> String {
     let line = |side: Side, label: String, value: &dyn Fn(&Moment) -> Option<f64>| Line {
         label,
@@ -75,8 +75,8 @@ fn over_time(result: &CompareResult, course: &Course) -> String {
         }
     }
     let rate = line(Side::A, "records that were due".to_owned(), &|moment| Some(moment.records_per_s));
-    let (lowest, highest) = rate.points.iter().fold((f64::INFINITY, 0.0_f64), |(low, high), (_, rate)| (low.min(*rate), high.max(*rate)));
-    if highest > 1.5 * lowest {
+    let mean = rate.points.iter().map(|(_, rate)| rate).sum::<f64>() / rate.points.len() as f64;
+    if rate.points.iter().any(|(_, rate)| *rate > 1.5 * mean) {
         html.push_str(&plot::over_time("records per second", &[rate], &[], &Marks::default(), false, number));
     }
     if course.stream.is_empty() {

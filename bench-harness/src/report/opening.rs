@@ -1,9 +1,10 @@
-//! The first lines of a comparison's report: whether it is fair, and each side's answer, promise and cost.
+//! The first lines of a comparison's report: whether it is fair, and each side's answer, promise, latency and cost.
 
 use std::fmt::Write;
 
 use super::page::escape;
 use super::{conclusion, number, promise};
+use crate::objective::show_time;
 use crate::result::comparison::{CompareResult, Side};
 use crate::result::conclusion::Holds;
 use crate::result::figures::HIGHEST_RATE;
@@ -22,9 +23,9 @@ fn answer(result: &CompareResult, side: Side) -> Option<(Holds, String)> {
             None => (Holds::Missed, format!("met {objective} at no rate that was tried")),
         });
     };
-    let measured = own.conclusion.terms.iter().map(|term| if term.measured.is_some() { term.shown.as_str() } else { "too little" });
+    let measured = own.conclusion.terms.iter().map(|term| if term.measured.is_some() { term.shown.as_str() } else { "nothing" });
     let (holds, measured) = (own.conclusion.holds, measured.collect::<Vec<_>>().join(", "));
-    Some((holds, format!("{holds}: {objective} (measured {measured}; {} of {} blocks met it alone)", own.blocks_met, own.blocks)))
+    Some((holds, format!("{holds}: {objective} (measured {measured}; {} of {} blocks missed it alone)", own.blocks_missed, own.blocks)))
 }
 
 fn cost(result: &CompareResult, side: Side) -> String {
@@ -44,10 +45,25 @@ fn cost(result: &CompareResult, side: Side) -> String {
     }
 }
 
+/// Of all records; empty if the blocks had different loads.
+fn latency(result: &CompareResult, side: Side) -> String {
+    let figures = ["produce p50", "produce p99", "e2e p50", "e2e p99"].into_iter().filter(|_| !result.streams.is_empty());
+    let known = figures.filter_map(|figure| Some(format!("{figure} {}", show_time(1e3 * value(result, side, &format!("{figure} us"))?))));
+    known.collect::<Vec<_>>().join(", ")
+}
+
 /// Label, and the text for A and for B.
-fn facts(result: &CompareResult) -> [(&'static str, [String; 2]); 2] {
-    let promises = result.sides().map(|(_, target)| format!("{}; nodes {}", promise::words(&target.promise), target.brokers));
-    [("promise", promises), ("cost", [Side::A, Side::B].map(|side| cost(result, side)))]
+fn facts(result: &CompareResult) -> impl Iterator<Item = (&'static str, [String; 2])> {
+    let promises = result.sides().map(|(_, target)| format!("{}, in a cluster of {}", promise::words(&target.promise), target.brokers));
+    let of_both = |fact: fn(&CompareResult, Side) -> String| [Side::A, Side::B].map(|side| fact(result, side));
+    let all = [("promise", promises), ("latency", of_both(latency)), ("cost", of_both(cost))];
+    all.into_iter().filter(|(_, sides)| sides.iter().any(|text| !text.is_empty()))
+}
+
+/// The reasons stand far below these lines.
+fn caution(result: &CompareResult) -> Option<&'static str> {
+    (!result.complaints.is_empty() || result.interrupted)
+        .then_some("Do not quote these figures: some blocks are invalid or missing, see below.")
 }
 
 pub(super) fn text(result: &CompareResult) -> String {
@@ -59,6 +75,7 @@ pub(super) fn text(result: &CompareResult) -> String {
     for (label, sides) in facts(result) {
         let _ = writeln!(out, "{label:<12}A: {}\n{:<12}B: {}", sides[0], "", sides[1]);
     }
+    out.extend(caution(result).map(|line| format!("{line}\n")));
     for ((side, target), own) in result.sides().into_iter().zip(result.answers.iter().flatten()) {
         let _ = write!(out, "\n{side}, {}:\n{}", target.name, conclusion::evidence(&own.conclusion));
     }
@@ -80,6 +97,7 @@ pub(super) fn html(result: &CompareResult) -> String {
         let _ = write!(out, "<tr><th>{label}</th><td>{}</td><td>{}</td></tr>", escape(&a), escape(&b));
     }
     out.push_str("</table>");
+    out.extend(caution(result).map(|line| format!("<p><a href=\"#verdict\">{line}</a></p>")));
     out.extend(result.gate.as_ref().map(super::gate::html));
     for ((side, target), own) in result.sides().into_iter().zip(result.answers.iter().flatten()) {
         let heading = escape(&format!("{side}, {}: {}", target.name, own.conclusion.holds));

@@ -97,8 +97,8 @@ pub struct Answer {
     pub conclusion: Conclusion,
     /// Its blocks, noise pairs included.
     pub blocks: u32,
-    /// Those that met it alone.
-    pub blocks_met: u32,
+    /// Those that missed it alone.
+    pub blocks_missed: u32,
 }
 
 /// One stream on both sides.

@@ -148,6 +148,8 @@ pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
     match asked_for(run) {
         // With a kept schedule the throughput is the requested rate: small differences mean nothing.
         Some(rate) if run.figure(Figure::Delivered).is_ok_and(|delivered| delivered >= KEPT_UP) => {
+            // A short run has only a part of a stream's rates.
+            let rate = if run.streams.is_empty() { rate } else { (run.measured.counts.scheduled as f64 / run.measured.seconds).round() };
             add("acknowledged".into(), "records/s", rate, Better::Higher);
         }
         _ => add("acknowledged".into(), "records/s", run.acked_per_s(), Better::Higher),

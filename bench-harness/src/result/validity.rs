@@ -12,6 +12,9 @@ pub(crate) const DAMAGED: &str = "records or batches are damaged";
 /// Beginning of a note about the defaults of the client whose file `-F` names.
 pub(crate) const NOTE_ON_DEFAULTS: &str = "client settings: ";
 
+/// Beginning of a note on how the load differs from what its scenario describes.
+pub(crate) const NOTE_ON_LOAD: &str = "not as described: ";
+
 /// Whether a result is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Validity {

@@ -78,7 +78,7 @@ fn of_one(scenario: &Scenario, stream: &Stream, outcome: &Outcome, flowed: Optio
     result.verdict.valid = result.verdict.reasons.is_empty();
     if let Some(Flowed { plan, shared, .. }) = flowed {
         let refusal = shared.refusal.get().map(|why| format!("the server refused records with {why}"));
-        result.verdict.notes.splice(..0, refusal.into_iter().chain(plan.note.clone()));
+        result.verdict.notes.splice(..0, refusal.into_iter().chain(plan.note.clone()).chain(scenario.note_on_rates(stream)));
         result.run_id = plan.run_id;
     }
     result

@@ -2,8 +2,8 @@
 //!
 //! `parse` reads files and overrides, and `reader` types their values. `settings`, `values`, `extent` and `neighbour` have the keys and
 //! their limits, `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
-//! A scenario has one or more of `stream`, whose tables `stream_keys` reads. `value_pool` has the values of a load whose records differ, and
-//! `batches` the records that are due together.
+//! A scenario has one or more of `stream`, whose tables `stream_keys` reads. `value_pool` has the values of a load whose records differ,
+//! and `batches` the records that are due together.
 //!
 //! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
 //! `client_settings` of a driver or of `-F`, with the `client_defaults` for what `-F` leaves out.

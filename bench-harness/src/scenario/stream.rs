@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Consumers, Load, Producers, Scenario, Shape, Topic};
+use crate::number::number;
+use crate::result::validity::NOTE_ON_LOAD;
 
 /// Topics, and the clients that write to and read them.
 #[derive(Clone, Debug, PartialEq)]
@@ -116,6 +118,16 @@ impl Scenario {
             self.settings.insert("load.rate".to_owned(), rate.to_string());
             self.settings.insert("producers.count".to_owned(), self.producer_count().to_string());
         }
+    }
+
+    /// Says that the measured phase is too short for a stream's list of rates, if it may miss the busiest.
+    pub(crate) fn note_on_rates(&self, stream: &Stream) -> Option<String> {
+        let Shape::Replay { rates, each_s } = &stream.load.shape else { return None };
+        let entries = (f64::from(self.warmup_s) / each_s) as usize..(f64::from(self.warmup_s + self.duration_s) / each_s).ceil() as usize;
+        let reached = entries.take(rates.len()).map(|entry| rates[entry % rates.len()]).fold(0.0, f64::max);
+        let highest = stream.load.highest_rate().filter(|highest| *highest > reached)?;
+        let [reached, highest, seconds] = [reached, highest, (rates.len() as f64 * each_s).ceil()].map(number);
+        Some(format!("{NOTE_ON_LOAD}the measured seconds reach {reached} of its {highest} records/s; all rates take {seconds} s"))
     }
 
     /// The keys in force, as if this stream were the only one.

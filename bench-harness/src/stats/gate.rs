@@ -2,7 +2,7 @@
 //!
 //! A figure is *worse* if its whole 95 % interval lies beyond the limit. On a noisy host that alone would fail equal builds: one figure in
 //! forty lies so by chance, and a comparison has many. So the difference must also be one that chance shows in any of the figures less
-//! than once in 400 comparisons. A figure is *not worse* if its whole interval is within the limit. Otherwise the gate cannot tell.
+//! than once in 1,000 comparisons. A figure is *not worse* if its whole interval is within the limit. Otherwise the gate cannot tell.
 
 use coreline_tuning::prove::stats::{mean, t_quantile};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Better, PAIRS_MIN};
 
 /// How often a gate may fail for equal builds, however noisy they are.
-const FALSE_ALARMS: f64 = 0.0025;
+const FALSE_ALARMS: f64 = 0.001;
 /// Fewest earlier results whose spread shows the noise, if they have no intervals.
 const EARLIER_MIN: usize = 3;
 
@@ -196,8 +196,9 @@ mod tests {
 
     #[test]
     fn equal_builds_hardly_ever_fail_and_a_delay_of_30_percent_mostly_does() {
-        for pairs in [4, 6, 10, 20] {
-            assert!(compared(&NOISE, pairs, 1.0)[2] <= 2 && compared(&[1.0; 20], pairs, 1.0)[2] <= 5, "{pairs} pairs");
+        for noise in [&NOISE[..], &[1.0; 10]] {
+            let failed: u32 = [4, 6, 10, 20].map(|pairs| compared(noise, pairs, 1.0)[2]).iter().sum();
+            assert!(failed <= 9, "{failed} of 4,000, where 4 are allowed on average");
         }
         let [passed, _, failed] = compared(&NOISE, 10, 1.3);
         assert!(passed == 0 && failed >= 950, "{passed} passed, {failed} failed");

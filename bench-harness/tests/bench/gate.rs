@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use crate::beside;
 
-/// Every broker here takes so long for a request. That stands for a slow disk, and makes the trial independent of this host's.
-const DELAY_US: f64 = 5_000.0;
+/// Every broker here takes so long for a request. A busy host adds tens of milliseconds at random, beside which the gate could not
+/// tell 30 % of a short time in blocks of one second.
+const DELAY_US: f64 = 200_000.0;
 const COMPARISONS: usize = 20;
 /// The load is light, so some comparisons share the brokers.
 const AT_ONCE: usize = 4;
@@ -28,7 +29,7 @@ fn start(bench: &Path, dir: &Path, delay_us: f64) -> Broker {
 /// The exit code and the result of one comparison of ten pairs.
 fn compare(bench: &Path, a: &Broker, b: &Broker) -> (Option<i32>, Value) {
     let dir = tempfile::tempdir().expect("a directory");
-    let load = "end-to-end --rate 30 --duration 1 --warmup 0 --set generator.spin_us=0 --set producers.value_bytes=100";
+    let load = "end-to-end --rate 25 --duration 1 --warmup 0 --set generator.spin_us=0 --set producers.count=10";
     let line = format!("compare {load} --a {} --b {} --noise-pairs 0 --repeat-late 0 --fail-if-worse 10%", a.addr, b.addr);
     let out = Command::new(bench).args(line.split(' ')).args("--yes --no-probe -q --json r.json".split(' ')).current_dir(&dir).output();
     let out = out.expect("it runs");
@@ -47,7 +48,7 @@ fn comparisons(bench: &Path, a: &Broker, b: &Broker) -> Vec<(Option<i32>, Value)
 }
 
 #[test]
-#[ignore = "measured: 40 comparisons take five minutes, and a planted delay needs a debug build"]
+#[ignore = "measured: 40 comparisons take about eight minutes, and a planted delay needs a debug build"]
 fn the_gate_fails_a_delay_of_30_percent_and_never_an_equal_build() {
     let _turn = turn::alone();
     let Some(bench) = beside::bench() else { return };
