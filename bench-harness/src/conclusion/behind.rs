@@ -24,7 +24,9 @@ pub(super) fn consumers(result: &RunResult, is_timed: bool) -> Option<Behind> {
     let allowed = (1.0 - DELIVERED_MIN) * awaited as f64 + asked::unread_s(result) * rate + UNDER_WAY;
     let growth = growth(result, |counts| counts.awaited as f64 - counts.arrived as f64);
     let is_steady = growth.is_some_and(|(slope, half)| slope > half && slope * seconds > allowed);
-    let is_sudden = !is_timed && grown > allowed + SUDDEN_S * rate;
+    // A run may end in a burst.
+    let last = result.measured_windows().last().map_or(0.0, |last| last.counts.awaited as f64 / f64::from(last.seconds.max(1)));
+    let is_sudden = !is_timed && grown > allowed + SUDDEN_S * rate.max(last);
     (grown > allowed && (is_steady || is_sudden)).then(|| Behind {
         seconds: grown / rate,
         sentence: format!("the consumers fall behind: they got {} of {} records/s", number(arrived as f64 / seconds), number(rate)),

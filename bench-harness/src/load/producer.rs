@@ -114,7 +114,7 @@ impl Producer {
     pub fn new(index: u32, plan: &Plan, id: (i64, i16)) -> Producer {
         let (p, partitions, first) = (&plan.stream.producers, plan.stream.partitions_per_producer(), plan.first_partition(index));
         let pacer = Pacer::new(&plan.stream.load, index, p.count).map(|pacer| match &p.batches {
-            Some(batches) => pacer.in_rounds(Rounds::new(Arc::clone(batches), u64::from(plan.number) << 20 | u64::from(index))),
+            Some(batches) => pacer.in_rounds(Rounds::new(Arc::clone(batches), (u64::from(plan.number) << 20) | u64::from(index))),
             None => pacer,
         });
         Producer {

@@ -48,6 +48,7 @@ pub(super) fn compose(scenario: &Scenario, outcome: &mut Outcome, preload: Vec<S
 fn of_timeline(scenario: &Scenario, stream: &Stream, outcome: &Outcome, timeline: &Timeline) -> RunResult {
     let (from, to) = outcome.measured;
     let measured = Measured { generator_cpu_s: outcome.cpu_s, nodes: timeline.nodes.clone(), ..timeline.between(from, to) };
+    let sent_share = verdict::sent_share(stream, &measured, timeline.counts(to.saturating_sub(1), to).scheduled);
     RunResult {
         schema: SCHEMA,
         tool_version: env!("CARGO_PKG_VERSION").to_string(),
@@ -55,7 +56,7 @@ fn of_timeline(scenario: &Scenario, stream: &Stream, outcome: &Outcome, timeline
         interrupted: outcome.interrupted,
         schedule_unix_ms: outcome.schedule_unix_ms,
         phases: outcome.phases.clone(),
-        generator: verdict::generator(scenario, stream, &measured, outcome),
+        generator: verdict::generator(scenario, &measured, sent_share, outcome),
         measured,
         timeline: timeline.windows(scenario.window_s),
         ..RunResult::default()

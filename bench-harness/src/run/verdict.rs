@@ -12,8 +12,11 @@ use crate::load::reader::ReaderSet;
 use crate::objective::{percent, share_percent};
 use crate::result::validity::{DAMAGED, LATE, LOST, UNSENT};
 use crate::result::{ConsumerDelivery, Counts, Delivery, GeneratorCheck, Measured, Metric, RunResult, Validity, is_bound};
-use crate::scenario::{Acks, Scenario, Stream};
+use crate::scenario::{Acks, Scenario, Shape, Stream};
 use crate::stats::quiet::Quiet;
+
+/// The part of the measured phase that a server may be behind at its end, by default.
+const BEHIND_SHARE: f64 = 0.005;
 
 /// The records of every strand: first those of the run, then those of the preload.
 pub(super) fn strands(Flowed { plan, reports, .. }: &Flowed, preload: Vec<Sent>) -> (Vec<Sent>, Delivery) {
@@ -58,7 +61,7 @@ pub(super) fn delivery(flowed: &Flowed, preload: Vec<Sent>) -> Delivery {
 }
 
 /// How the load generator performed.
-pub(super) fn generator(scenario: &Scenario, stream: &Stream, measured: &Measured, outcome: &Outcome) -> GeneratorCheck {
+pub(super) fn generator(scenario: &Scenario, measured: &Measured, sent_share: f64, outcome: &Outcome) -> GeneratorCheck {
     let (threads, steal_s) = (&outcome.threads, outcome.steal_s);
     let g = &scenario.generator;
     let (cpu_user_s, cpu_system_s) = own_cpu_seconds();
@@ -68,7 +71,7 @@ pub(super) fn generator(scenario: &Scenario, stream: &Stream, measured: &Measure
     let (bytes, records) = (c.acked_bytes + c.received_bytes, c.acked + c.received);
     GeneratorCheck {
         late_limit_us: g.late_limit_us,
-        sent_share: sent_share(stream, measured),
+        sent_share,
         cpu_user_s,
         cpu_system_s,
         cpu_s_per_gb: (bytes > 0).then(|| measured.generator_cpu_s / bytes as f64 * 1e9),
@@ -95,7 +98,8 @@ pub(super) fn quiet(outcome: &mut Outcome) -> Option<Quiet> {
     sieve.finish(1_000).filter(|_| timed)
 }
 
-fn sent_share(stream: &Stream, measured: &Measured) -> f64 {
+/// The share of its schedule that a stream has sent or could not have sent. So many records were `due_last`, in the last second.
+pub(super) fn sent_share(stream: &Stream, measured: &Measured, due_last: u64) -> f64 {
     let Counts { scheduled, sent, .. } = measured.counts;
     if stream.load.rate.is_none() || scheduled == 0 {
         return 1.0;
@@ -105,7 +109,10 @@ fn sent_share(stream: &Stream, measured: &Measured) -> f64 {
     let lingering = stream.producers.linger_ms / 1e3 / measured.seconds;
     // So may one round of each producer, which is much of a thin stream.
     let round = stream.producers.batches.as_ref().map_or(0.0, |batches| batches.at_once * batches.mean_records());
-    (share + lingering + round * f64::from(stream.producers.count) / scheduled as f64).min(1.0).max(share)
+    // A run that ends in a burst may be as many milliseconds behind as one with a constant rate.
+    let burst = (due_last as f64 - scheduled as f64 / measured.seconds).max(0.0) * (BEHIND_SHARE * measured.seconds).min(1.0);
+    let excused = round * f64::from(stream.producers.count) + if stream.load.shape == Shape::Constant { 0.0 } else { burst };
+    (share + lingering + excused / scheduled as f64).min(1.0).max(share)
 }
 
 /// Errors by kind, of the preload and of these streams.
