@@ -31,7 +31,7 @@ use crate::probe;
 use crate::result::comparison::{Block, CompareResult, End, Levels, Measured, Side, WarmBlock, WarmUp};
 use crate::result::disk::DiskProbes;
 use crate::result::floor::Limit;
-use crate::result::validity::{NOTE_ON_LOAD, is_only_late};
+use crate::result::validity::{NOTE_ON_COLD_JVM, NOTE_ON_LOAD, is_only_late};
 use crate::result::{Metric, RunResult, TargetInfo, figures};
 use crate::run::Progress;
 use crate::run::session::{self, Around};
@@ -459,7 +459,7 @@ fn notes(scenario: &Scenario, plan: &Plan, warm_up: &[WarmUp], targets: &[Target
     let load_s = |side: Side| each_s + warm_up.iter().find(|one| one.side == side).map_or(0, |one| one.seconds + one.earlier_s);
     let loads = [Side::A, Side::B].map(|side| (load_s(side), jvm_s(&targets[side as usize].name)));
     if let Some((before, needed)) = loads.into_iter().filter(|(before, needed)| before < needed).min() {
-        notes.push(format!("Apache Kafka had {before} s of load before the first block; its JVM needs at least {needed} s to warm up"));
+        notes.push(format!("{NOTE_ON_COLD_JVM}{before} s of load before the first block; its JVM needs at least {needed} s to warm up"));
     }
     notes
 }

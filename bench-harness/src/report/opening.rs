@@ -8,6 +8,7 @@ use crate::objective::show_time;
 use crate::result::comparison::{CompareResult, Side};
 use crate::result::conclusion::Holds;
 use crate::result::figures::HIGHEST_RATE;
+use crate::result::validity::NOTE_ON_COLD_JVM;
 
 /// The typical value of a figure on one side; with levels at the highest.
 fn value(result: &CompareResult, side: Side, figure: &str) -> Option<f64> {
@@ -60,10 +61,12 @@ fn facts(result: &CompareResult) -> impl Iterator<Item = (&'static str, [String;
     all.into_iter().filter(|(_, sides)| sides.iter().any(|text| !text.is_empty()))
 }
 
-/// The reasons stand far below these lines.
-fn caution(result: &CompareResult) -> Option<&'static str> {
-    (!result.complaints.is_empty() || result.interrupted)
-        .then_some("Do not quote these figures: some blocks are invalid or missing, see below.")
+/// What makes the figures unfair or unsound. The reasons stand far below these lines.
+fn cautions(result: &CompareResult) -> impl Iterator<Item = &'static str> {
+    let is_cold = result.notes.iter().any(|note| note.starts_with(NOTE_ON_COLD_JVM));
+    let is_invalid = !result.complaints.is_empty() || result.interrupted;
+    let cold = is_cold.then_some("Kafka was not warm, so it looks slower than it is; --keep 60 warms it up.");
+    cold.into_iter().chain(is_invalid.then_some("Do not quote these figures: some blocks are invalid or missing, see below."))
 }
 
 pub(super) fn text(result: &CompareResult) -> String {
@@ -75,7 +78,7 @@ pub(super) fn text(result: &CompareResult) -> String {
     for (label, sides) in facts(result) {
         let _ = writeln!(out, "{label:<12}A: {}\n{:<12}B: {}", sides[0], "", sides[1]);
     }
-    out.extend(caution(result).map(|line| format!("{line}\n")));
+    out.extend(cautions(result).map(|line| format!("{line}\n")));
     for ((side, target), own) in result.sides().into_iter().zip(result.answers.iter().flatten()) {
         let _ = write!(out, "\n{side}, {}:\n{}", target.name, conclusion::evidence(&own.conclusion));
     }
@@ -97,7 +100,7 @@ pub(super) fn html(result: &CompareResult) -> String {
         let _ = write!(out, "<tr><th>{label}</th><td>{}</td><td>{}</td></tr>", escape(&a), escape(&b));
     }
     out.push_str("</table>");
-    out.extend(caution(result).map(|line| format!("<p><a href=\"#verdict\">{line}</a></p>")));
+    out.extend(cautions(result).map(|line| format!("<p><a href=\"#verdict\">{line}</a></p>")));
     out.extend(result.gate.as_ref().map(super::gate::html));
     for ((side, target), own) in result.sides().into_iter().zip(result.answers.iter().flatten()) {
         let heading = escape(&format!("{side}, {}: {}", target.name, own.conclusion.holds));

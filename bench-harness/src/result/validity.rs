@@ -15,6 +15,9 @@ pub(crate) const NOTE_ON_DEFAULTS: &str = "client settings: ";
 /// Beginning of a note on how the load differs from what its scenario describes.
 pub(crate) const NOTE_ON_LOAD: &str = "not as described: ";
 
+/// Beginning of a comparison's note on a JVM that was not warm.
+pub(crate) const NOTE_ON_COLD_JVM: &str = "Apache Kafka had ";
+
 /// Whether a result is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Validity {

@@ -1,16 +1,19 @@
 //! The gate of `--fail-if-worse`: whether figures are worse than a limit allows. Pure.
 //!
-//! A figure is *worse* if its whole 95 % interval lies beyond the limit. On a noisy host that alone would fail equal builds: one figure in
-//! forty lies so by chance, and a comparison has many. So the difference must also be one that chance shows in any of the figures less
-//! than once in 1,000 comparisons. A figure is *not worse* if its whole interval is within the limit. Otherwise the gate cannot tell.
+//! A figure is *worse* if its whole 95 % interval lies beyond the limit, and *not worse* if all of it is within. Otherwise the gate cannot
+//! tell. That alone would fail equal builds on a noisy host: the limit is nothing beside a wide interval, one in forty of which lies too
+//! high by chance, and a comparison has many. So the difference must also be one that chance seldom shows in any of the figures.
 
 use coreline_tuning::prove::stats::{mean, t_quantile};
 use serde::{Deserialize, Serialize};
 
 use super::{Better, PAIRS_MIN};
 
-/// How often a gate may fail for equal builds, however noisy they are.
-const FALSE_ALARMS: f64 = 0.001;
+/// How seldom that is for a wide interval, and for a narrow one, which must also get across the limit by chance.
+const CHANCE_IF_WIDE: f64 = 0.001;
+const CHANCE_IF_NARROW: f64 = 0.025;
+/// Half of a narrow interval is at most so many times the limit.
+const NARROW: f64 = 1.5;
 /// Fewest earlier results whose spread shows the noise, if they have no intervals.
 const EARLIER_MIN: usize = 3;
 
@@ -131,7 +134,7 @@ impl Gate {
     pub(crate) fn judge(limit: f64, candidates: Vec<Candidate>) -> Gate {
         // A figure that never varies raises no false alarm.
         let varying = candidates.iter().filter(|one| one.estimate.as_ref().is_ok_and(|estimate| estimate.error > 0.0)).count();
-        let figures: Vec<Gated> = candidates.into_iter().map(|one| judge(one, limit, FALSE_ALARMS / varying.max(1) as f64)).collect();
+        let figures: Vec<Gated> = candidates.into_iter().map(|one| judge(one, limit, varying.max(1))).collect();
         let outcome = figures.iter().map(|one| one.outcome).max();
         let reasons = Vec::from_iter(outcome.is_none().then(|| "there is no figure to judge; see --figure".to_owned()));
         Gate { limit, outcome: outcome.unwrap_or(Outcome::CannotTell), figures, reasons }
@@ -144,7 +147,7 @@ impl Gate {
     }
 }
 
-fn judge(Candidate { figure, better, estimate }: Candidate, limit: f64, false_alarms: f64) -> Gated {
+fn judge(Candidate { figure, better, estimate }: Candidate, limit: f64, among: usize) -> Gated {
     let estimate = match estimate {
         Ok(estimate) => estimate,
         Err(why) => return Gated { figure, ratio: None, outcome: Outcome::CannotTell, why: Some(why) },
@@ -154,10 +157,11 @@ fn judge(Candidate { figure, better, estimate }: Candidate, limit: f64, false_al
         Better::Higher => (-estimate.log, -(1.0 - limit).max(0.0).ln()),
     };
     let half = estimate.reach(0.025);
+    let chance = if half <= NARROW * allowed { CHANCE_IF_NARROW } else { CHANCE_IF_WIDE };
     let (outcome, why) = match () {
         () if worse_by + half <= allowed => (Outcome::NotWorse, None),
         () if worse_by - half <= allowed => (Outcome::CannotTell, None),
-        () if worse_by > estimate.reach(false_alarms) => (Outcome::Worse, None),
+        () if worse_by > estimate.reach(chance / among as f64) => (Outcome::Worse, None),
         () => (Outcome::CannotTell, Some("with this much noise, equal builds would differ so too often".to_owned())),
     };
     Gated { figure, ratio: Some([0.0, -half, half].map(|end| (estimate.log + end).exp())), outcome, why }
@@ -196,9 +200,9 @@ mod tests {
 
     #[test]
     fn equal_builds_hardly_ever_fail_and_a_delay_of_30_percent_mostly_does() {
-        for noise in [&NOISE[..], &[1.0; 10]] {
+        for noise in [&NOISE[..], &[0.15; 3], &[1.0; 10]] {
             let failed: u32 = [4, 6, 10, 20].map(|pairs| compared(noise, pairs, 1.0)[2]).iter().sum();
-            assert!(failed <= 9, "{failed} of 4,000, where 4 are allowed on average");
+            assert!(failed <= 20, "{failed} of 4,000 with {noise:?}");
         }
         let [passed, _, failed] = compared(&NOISE, 10, 1.3);
         assert!(passed == 0 && failed >= 950, "{passed} passed, {failed} failed");
