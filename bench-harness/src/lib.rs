@@ -5,6 +5,7 @@
 //! | module | owns |
 //! |---|---|
 //! | [`cli`] | the command line |
+//! | `capture` | the traffic of a running cluster as a scenario |
 //! | `watch` | a trickle through every node that never ends, judged minute by minute |
 //! | [`hosts`] | one run on several load hosts, over `ssh` |
 //! | `neighbours` | a quiet client beside clients that load the broker in different ways |
@@ -29,6 +30,7 @@
 
 pub mod adapter;
 mod admin;
+mod capture;
 pub mod cli;
 pub mod client;
 pub mod clock;

@@ -1,5 +1,6 @@
 //! The command line: `run`, `slo`, `watch`, `compare` and the smaller commands. Scripts depend on it. Exit codes: `error.rs`.
 
+mod capture;
 mod compare;
 mod floor;
 mod gate;
@@ -51,6 +52,8 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Reads the recent traffic of a running cluster, and prints it as a scenario. It changes nothing there.
+    Capture(capture::Arguments),
     /// Runs a scenario once and prints the result; with --objective, whether that is met and why not.
     Run(run::Arguments),
     /// Finds the highest rate, or factor of the load, that meets an objective.
@@ -386,6 +389,7 @@ fn spec(target: &str) -> Result<Spec, BenchError> {
 /// Runs the command line.
 pub fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
+        Command::Capture(arguments) => capture::run(&arguments),
         Command::Run(arguments) => run::run(&arguments),
         Command::Slo(arguments) => slo::run(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),

@@ -3,6 +3,7 @@
 mod adapter;
 mod beside;
 mod browser;
+mod capture;
 mod command;
 mod disk;
 mod drawn_causes;

@@ -277,6 +277,7 @@ that fills it stays above.";
 const BENCH_LAYERS: &[&[&str]] = &[
     &["main"],
     &["cli"],
+    &["capture"],
     &["watch"],
     &["hosts"],
     &["neighbours"],

@@ -1,0 +1,492 @@
+//! The steps of a capture, in their order: watch the ends of the logs, find the captured time in them, sample it, walk it, list the groups.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use coreline_client::metadata::Topic;
+use coreline_client::offsets::{EARLIEST, LATEST, OffsetAt};
+use coreline_client::{ClientError, Settings as ClientSettings};
+use coreline_text::figures::{count, show_bytes};
+use coreline_wire::ErrorCode;
+
+use super::notes::Notes;
+use super::profile::{GroupKind, Profile, Reader, Sample, Settings, Traffic, skew};
+use super::sampler::{RESPONSE_BYTES, Sampler};
+use super::source::{Place, Source, index_of, place_of};
+use super::tally::Rank;
+use super::timeline::{Grid, Period, Timeline};
+use super::walk::{self, Leg, Walk};
+use super::{Request, SLACK_MS};
+use crate::clock::unix_ms;
+use crate::interrupt::Flag;
+
+/// Progress, for people.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step<'a> {
+    Began(&'a str),
+    Advanced(&'a str),
+}
+
+/// Reads the cluster.
+pub(crate) fn survey(
+    settings: ClientSettings,
+    request: &Request,
+    flag: &Flag,
+    show: &mut dyn FnMut(Step<'_>),
+) -> Result<Traffic, ClientError> {
+    // The load on internal topics comes from the groups and transactions of the others.
+    let is_chosen = |topic: &Topic| {
+        let is_named = request.topics.is_empty() || request.topics.iter().any(|pattern| matches(pattern, &topic.name));
+        is_named && !topic.internal && !topic.name.starts_with("__")
+    };
+    let mut source = Source::open(settings, request, flag, is_chosen)?;
+    let mut notes = Notes::default();
+    for pattern in request.topics.iter().filter(|pattern| !source.topics.iter().any(|topic| matches(pattern, &topic.name))) {
+        notes.add("Left out, because no such topic exists, or it is internal, or this user may not describe it", pattern);
+    }
+    let end_ms = unix_ms();
+    let topics =
+        source.settings()?.into_iter().zip(&source.topics).map(|(settings, topic)| Seen::new(settings, topic.partitions.len())).collect();
+    let mut survey = Survey { source, request, show, topics, notes, times: end_ms - 1_000 * i64::from(request.last_s)..end_ms };
+    survey.watch()?;
+    survey.find_time()?;
+    survey.check_dates()?;
+    survey.sample()?;
+    survey.leave_out_what_is_gone()?;
+    let grid = survey.walk()?;
+    survey.list_readers()?;
+    Ok(survey.finish(grid))
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
+}
+
+struct Survey<'a> {
+    source: Source,
+    request: &'a Request,
+    show: &'a mut dyn FnMut(Step<'_>),
+    /// In the order of the source's topics.
+    topics: Vec<Seen>,
+    notes: Notes,
+    /// The captured time.
+    times: Range<i64>,
+}
+
+/// What is known of a topic so far.
+#[derive(Default)]
+struct Seen {
+    settings: Option<Settings>,
+    logs: Vec<Log>,
+    /// Offsets per second in each interval of the watch.
+    arrivals: Vec<f32>,
+    /// Why its timestamps say nothing of arrival.
+    undated: Option<&'static str>,
+    /// Its records before this time are gone.
+    known_from_ms: Option<i64>,
+    sampler: Option<Sampler>,
+    walk: Option<Walk>,
+    readers: Vec<Reader>,
+}
+
+#[derive(Clone, Default)]
+struct Log {
+    start: i64,
+    /// The first record of the captured time.
+    first: Option<OffsetAt>,
+    /// From the end of the log at the end of that time, to its end after the watch.
+    watched: Range<i64>,
+}
+
+impl Seen {
+    fn new(settings: Option<Settings>, partitions: usize) -> Seen {
+        Seen { settings, logs: vec![Log::default(); partitions], ..Seen::default() }
+    }
+
+    /// The offsets that are its traffic, by partition.
+    fn ranges(&self) -> impl Iterator<Item = Range<i64>> {
+        self.logs.iter().map(|log| self.range(log))
+    }
+
+    fn range(&self, log: &Log) -> Range<i64> {
+        match self.undated {
+            Some(_) => log.watched.clone(),
+            None => log.first.map_or(log.watched.start, |first| first.offset)..log.watched.start,
+        }
+    }
+
+    fn offsets(&self) -> f64 {
+        self.ranges().map(|range| (range.end - range.start) as f64).sum()
+    }
+
+    fn legs(&self) -> Vec<Leg> {
+        let leg = |(partition, log): (usize, &Log)| Some(Leg { partition, at: log.first?, end: log.watched.start });
+        self.logs.iter().enumerate().filter(|_| self.undated.is_none()).filter_map(leg).collect()
+    }
+
+    fn is_thinned(&self) -> bool {
+        self.sampler.as_ref().is_some_and(Sampler::is_thinned)
+    }
+}
+
+impl Survey<'_> {
+    /// Asks each partition for which `time` has one.
+    fn offsets(&mut self, time: impl Fn(&Seen, &Log) -> Option<i64>) -> Result<BTreeMap<Place, OffsetAt>, ClientError> {
+        let mut asks = Vec::new();
+        for (index, topic) in self.topics.iter().enumerate() {
+            asks.extend(topic.logs.iter().enumerate().filter_map(|(partition, log)| Some(((index, partition), time(topic, log)?))));
+        }
+        self.source.offsets(asks)
+    }
+
+    /// Records that arrive meanwhile show whether timestamps can be trusted, and give the rate where they cannot.
+    fn watch(&mut self) -> Result<(), ClientError> {
+        let watch_s = self.request.watch_s;
+        (self.show)(Step::Began(&format!("watching the ends of {} for {watch_s} s", count(self.topics.len(), "topic"))));
+        let ends = self.offsets(|_, _| Some(LATEST))?;
+        let (began, end_ms) = (Instant::now(), unix_ms());
+        self.times.end = end_ms;
+        for ((topic, partition), end) in ends {
+            self.topics[topic].logs[partition].watched = end.offset.max(0)..end.offset.max(0);
+        }
+        let (looks, each) = watch_intervals(watch_s);
+        let mut before = began;
+        for look in 1..=if self.topics.is_empty() { 0 } else { looks } {
+            self.source.pause((began + each * look).saturating_duration_since(Instant::now()))?;
+            let ends = self.offsets(|_, _| Some(LATEST))?;
+            // After a late look the next one may follow at once, and a single record would be a burst.
+            let seconds = std::mem::replace(&mut before, Instant::now()).elapsed().max(each / 2).as_secs_f32();
+            self.topics.iter_mut().for_each(|topic| topic.arrivals.push(0.0));
+            for ((topic, partition), end) in ends {
+                let Seen { logs, arrivals, .. } = &mut self.topics[topic];
+                let watched = &mut logs[partition].watched;
+                arrivals[look as usize - 1] += end.offset.saturating_sub(watched.end).max(0) as f32 / seconds;
+                watched.end = watched.end.max(end.offset);
+            }
+            (self.show)(Step::Advanced(&format!("{} s of {watch_s} s", began.elapsed().as_secs())));
+            if began.elapsed().as_secs() >= watch_s.into() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn find_time(&mut self) -> Result<(), ClientError> {
+        (self.show)(Step::Began(&format!("finding the last {} s in the logs", self.request.last_s)));
+        for ((topic, partition), start) in self.offsets(|_, log| (log.watched.end > 0).then_some(EARLIEST))? {
+            self.topics[topic].logs[partition].start = start.offset;
+        }
+        let start_ms = self.times.start;
+        self.find_first(|_, log| (log.watched.start > log.start).then_some(start_ms))
+    }
+
+    fn find_first(&mut self, time: impl Fn(&Seen, &Log) -> Option<i64>) -> Result<(), ClientError> {
+        let start_ms = self.times.start;
+        for ((topic, partition), found) in self.offsets(time)? {
+            let log = &mut self.topics[topic].logs[partition];
+            log.first = Some(found).filter(|found| (0..log.watched.start).contains(&found.offset) && found.timestamp >= start_ms);
+        }
+        Ok(())
+    }
+
+    fn check_dates(&mut self) -> Result<(), ClientError> {
+        let Range { end: end_ms, .. } = self.times;
+        // Of the records that arrived during the watch, how many more are dated before it than in it.
+        let mut old = vec![0; self.topics.len()];
+        for ((topic, partition), found) in self.offsets(|_, log| (!log.watched.is_empty()).then_some(end_ms - SLACK_MS))? {
+            let Range { start, end } = self.topics[topic].logs[partition].watched;
+            let first_new = if found.offset < 0 { end } else { found.offset.clamp(start, end) };
+            old[topic] += (first_new - start) - (end - first_new);
+        }
+        for (topic, _) in self.topics.iter_mut().zip(old).filter(|(_, old)| *old > 0) {
+            topic.undated = Some("new records are dated in the past, by this host's clock");
+        }
+        let future_ms = unix_ms() + SLACK_MS;
+        for ((topic, _), found) in self.offsets(|_, log| (log.first.is_some() || !log.watched.is_empty()).then_some(future_ms))? {
+            // A long list of partitions takes its time, in which records arrive.
+            if found.offset >= 0 && found.timestamp > unix_ms() + SLACK_MS {
+                self.topics[topic].undated = Some("records are dated in the future, by this host's clock");
+            }
+        }
+        // Retention would have removed the records of a quiet topic if they were as old as they say.
+        let oldest_ms = |topic: &Seen| {
+            let retention_ms = topic.settings.as_ref().and_then(Settings::retention_ms);
+            retention_ms.map_or(0, |ms| end_ms.saturating_sub(ms).saturating_sub(DELETION_WITHIN_MS)).max(KAFKA_BEGAN_MS)
+        };
+        let is_quiet: Vec<bool> = self.topics.iter().map(|topic| topic.undated.is_none() && topic.offsets() == 0.0).collect();
+        let mut asks = Vec::new();
+        for (index, topic) in self.topics.iter().enumerate().filter(|(index, _)| is_quiet[*index]) {
+            let filled = topic.logs.iter().enumerate().filter(|(_, log)| log.watched.start > log.start);
+            asks.extend(filled.map(|(partition, _)| ((index, partition), oldest_ms(topic))));
+        }
+        let found = Vec::from_iter(self.source.offsets(asks)?);
+        for logs in found.chunk_by(|a, b| a.0.0 == b.0.0).filter(|logs| logs.iter().all(|(_, found)| found.offset < 0)) {
+            self.topics[logs[0].0.0].undated = Some("records have no date, or one older than retention allows");
+        }
+        Ok(())
+    }
+
+    /// Busier topics get more of the bytes, and are first while these last.
+    fn sample(&mut self) -> Result<(), ClientError> {
+        let offsets: Vec<f64> = self.topics.iter().map(Seen::offsets).collect();
+        let mut order: Vec<usize> = (0..self.topics.len()).filter(|topic| offsets[*topic] > 0.0).collect();
+        order.sort_by(|a, b| offsets[*b].total_cmp(&offsets[*a]));
+        let limits = [self.request.bytes_max, self.request.bytes_per_s_max].map(|bytes| show_bytes(bytes as i64));
+        (self.show)(Step::Began(&format!("sampling {}: at most {} at {}/s", count(order.len(), "topic"), limits[0], limits[1])));
+        for (rank, index) in order.iter().enumerate() {
+            let topic = &mut self.topics[*index];
+            let rank = if rank < MAJOR_TOPICS { Rank::Major } else { Rank::Minor };
+            topic.sampler = Some(Sampler::new(topic.ranges().collect(), self.times.start - SLACK_MS..self.times.end + SLACK_MS, rank));
+        }
+        let mut queue: BTreeSet<(u64, Reverse<u64>, usize)> =
+            order.iter().map(|topic| (0, Reverse(offsets[*topic] as u64), *topic)).collect();
+        let mut plain = Vec::new();
+        while !queue.is_empty() && self.source.bytes_left() > 0 {
+            let (mut asks, mut bytes) = (Vec::new(), 0);
+            // Most partitions have less than is asked for.
+            while bytes < 4 * RESPONSE_BYTES
+                && let Some((.., topic)) = queue.pop_first()
+            {
+                let Some((partition, want)) = self.topics[topic].sampler.as_ref().and_then(Sampler::want) else { continue };
+                asks.push(((topic, partition), want));
+                bytes += want.bytes;
+            }
+            let mut found = self.source.fetch(asks.clone())?;
+            for (place @ (topic, _), _) in asks {
+                let Some(sampler) = &mut self.topics[topic].sampler else { continue };
+                match self.source.lost.get(&place) {
+                    Some(ErrorCode::TopicAuthorizationFailed) => continue,
+                    Some(_) => sampler.skip_partition(),
+                    None => sampler.take(&found.remove(&place).unwrap_or_default(), &mut plain),
+                }
+                queue.insert(((1e3 * sampler.spent_bytes as f64 / offsets[topic].sqrt()) as u64, Reverse(offsets[topic] as u64), topic));
+            }
+            let read = show_bytes(self.source.fetched_bytes as i64);
+            (self.show)(Step::Advanced(&format!("{read} read, {} to go", count(queue.len(), "topic"))));
+        }
+        for topic in self.topics.iter_mut().filter(|topic| topic.sampler.as_ref().is_some_and(|own| own.tally.has_made_up_dates())) {
+            topic.undated.get_or_insert("most are out of order, or all are the same");
+        }
+        Ok(())
+    }
+
+    /// Where retention or compaction has removed the first part of the captured time, only the time that all partitions have counts.
+    fn leave_out_what_is_gone(&mut self) -> Result<(), ClientError> {
+        let length_ms = self.times.end - self.times.start + SLACK_MS;
+        for topic in self.topics.iter_mut().filter(|topic| topic.undated.is_none()) {
+            // Otherwise the log begins here because the topic was quiet for longer than its retention.
+            let may_be_cut = |own: &Settings| own.retention_ms().is_none_or(|ms| ms < length_ms) || own.number("retention.bytes") >= 0;
+            let (may_be_cut, is_thinned) = (topic.settings.as_ref().is_none_or(may_be_cut), topic.is_thinned());
+            let legs = topic.legs();
+            let is_cut = |leg: &&Leg| is_thinned || may_be_cut && leg.at.offset > 0 && leg.at.offset <= topic.logs[leg.partition].start;
+            // The first record of a quiet partition may be late for no other reason.
+            let busy = topic.offsets() / (2 * legs.len()) as f64;
+            let firsts = legs.iter().filter(is_cut).filter(|leg| (leg.end - leg.at.offset) as f64 >= busy).map(|leg| leg.at.timestamp);
+            topic.known_from_ms = firsts.max().filter(|ms| *ms > self.times.start + 1_000);
+        }
+        self.find_first(|topic, log| log.first.and(topic.known_from_ms))
+    }
+
+    fn walk(&mut self) -> Result<Grid, ClientError> {
+        let legs: Vec<Vec<Leg>> = self.topics.iter().map(Seen::legs).collect();
+        let first_ms = legs.iter().flatten().map(|leg| leg.at.timestamp).min().unwrap_or(self.times.end).min(self.times.end);
+        let grid = Grid::new(first_ms, self.newest_ms().max(self.times.end));
+        let claim = |(topic, legs): (&Seen, &Vec<Leg>)| (topic.offsets().sqrt().max(1.0), walk::cost(legs, grid, 1));
+        let claims: Vec<(f64, u64)> = self.topics.iter().zip(&legs).map(claim).collect();
+        let lookups = walk::divide(self.source.lookups_max(), &claims);
+        let (planned, before) = (lookups.iter().sum::<u64>(), self.source.lookups);
+        (self.show)(Step::Began(&format!("looking up when the records came: at most {planned} offsets")));
+        let mut walking = Vec::new();
+        for (index, legs) in legs.into_iter().enumerate().filter(|(_, legs)| !legs.is_empty()) {
+            let topic = &mut self.topics[index];
+            let batch_records = topic.sampler.as_ref().map_or(1.0, |sampler| sampler.tally.sums.batch_records.mean().max(1.0));
+            topic.walk = Some(Walk::new(legs, grid, lookups[index], batch_records, topic.is_thinned()));
+            walking.push(index);
+        }
+        while !walking.is_empty() {
+            let mut asks = Vec::new();
+            for index in &walking {
+                let lookups = self.topics[*index].walk.iter().flat_map(|walk| walk.lookups(grid));
+                asks.extend(lookups.map(|(partition, time)| ((*index, partition), time)));
+            }
+            let found = self.source.offsets(asks)?;
+            walking.retain(|index| {
+                self.topics[*index].walk.as_mut().is_some_and(|walk| {
+                    walk.take(grid, |partition| found.get(&(*index, partition)).copied());
+                    !walk.is_over()
+                })
+            });
+            (self.show)(Step::Advanced(&format!("{} offsets, {} to go", self.source.lookups - before, count(walking.len(), "topic"))));
+        }
+        Ok(grid)
+    }
+
+    /// The newest timestamp that was sampled and can be trusted.
+    fn newest_ms(&self) -> i64 {
+        let samplers = self.topics.iter().filter(|topic| topic.undated.is_none()).filter_map(|topic| topic.sampler.as_ref());
+        samplers.filter_map(|sampler| Some(sampler.tally.dated?.1)).max().unwrap_or(0).min(self.times.end + SLACK_MS)
+    }
+
+    /// A group reads a topic if its members have partitions of it, or if it has committed an offset of the captured time.
+    fn list_readers(&mut self) -> Result<(), ClientError> {
+        (self.show)(Step::Began("listing the groups"));
+        match self.try_list_readers() {
+            Err(ClientError::Interrupted) => return Err(ClientError::Interrupted),
+            Err(ClientError::Kafka { code, .. }) => self.notes.add_general(format!("Groups are missing, because of {}", code.name())),
+            Err(_) => self.notes.add_general("Groups are missing, because a coordinator does not answer".to_owned()),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    fn try_list_readers(&mut self) -> Result<(), ClientError> {
+        let listed = self.source.cluster.reachable_groups()?;
+        if !listed.left_out.is_empty() {
+            self.notes.add_general(format!("The groups of {} are missing", count(listed.left_out.len(), "silent node")));
+        }
+        let mut failed = Ok(());
+        let mut chunks: Vec<&[_]> = listed.found.chunks(GROUPS_AT_ONCE).collect();
+        while let Some(some) = chunks.pop() {
+            let groups = match self.source.cluster.survey(some) {
+                // Who may describe the cluster gets all groups listed, also those that they may not describe.
+                Err(error @ ClientError::Kafka { code: ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed, .. }) => {
+                    chunks.extend(some.chunks(1).filter(|_| some.len() > 1));
+                    failed = Err(error);
+                    continue;
+                }
+                groups => groups?,
+            };
+            for (group, committed) in groups {
+                let mut members: BTreeMap<usize, Option<usize>> = BTreeMap::new();
+                for run in group.members.iter().flat_map(|member| member.partitions.chunk_by(|a, b| a.0 == b.0)) {
+                    let Some(topic) = index_of(&self.source.topics, &run[0].0) else { continue };
+                    *members.entry(topic).or_default().get_or_insert(0) += 1;
+                }
+                for ((name, partition), committed) in &committed {
+                    let Some((index, partition)) = place_of(&self.source.topics, name, *partition) else { continue };
+                    let topic = &self.topics[index];
+                    let range = topic.range(&topic.logs[partition]);
+                    if !range.is_empty() && committed.offset > range.start {
+                        members.entry(index).or_insert(Some(group.members.len()).filter(|members| *members > 0));
+                    }
+                }
+                let kind = match group.kind {
+                    "share" => GroupKind::Share,
+                    "consumer" => GroupKind::Consumer,
+                    _ => GroupKind::Classic,
+                };
+                let name: Rc<str> = group.group.into();
+                for (topic, members) in members {
+                    self.topics[topic].readers.push(Reader { group: Rc::clone(&name), kind, members });
+                }
+            }
+        }
+        failed
+    }
+
+    /// Says what is special about a topic, and whether it is left out.
+    fn note(&mut self, index: usize, topic: &Seen, grid: Grid) -> bool {
+        let Topic { name, error, .. } = &self.source.topics[index];
+        let errors = Vec::from_iter(self.source.lost.range((index, 0)..(index + 1, 0)).map(|(_, code)| *code));
+        let watch_s = self.request.watch_s;
+        let mut note = |remark: String| self.notes.add(remark, name);
+        if errors.contains(&ErrorCode::TopicAuthorizationFailed) {
+            note("Left out, because this user may not read them".to_owned());
+            return true;
+        }
+        let has_traffic = topic.offsets() > 0.0;
+        if let Some(error) = errors.first().or(Some(error).filter(|_| topic.logs.is_empty())) {
+            note(format!("{} because of {}", if has_traffic { "Incomplete," } else { "Left out," }, error.name()));
+        }
+        match topic.undated {
+            Some(why) if has_traffic => {
+                note(format!("Timestamps say nothing of arrival ({why}), so the rate is that of a watch of {watch_s} s (--watch)"))
+            }
+            Some(why) => note(format!("Left out: timestamps say nothing of arrival ({why}), and nothing came in a watch of {watch_s} s")),
+            None if topic.known_from_ms.is_some() || topic.is_thinned() => {
+                note("Retention or compaction has removed records of this time, which are taken to be like the rest".to_owned())
+            }
+            None => {}
+        }
+        if topic.walk.as_ref().is_some_and(|walk| walk.stride > grid.ticks_per_step) {
+            note("Short bursts are averaged, because the lookups did not suffice (--max-bytes, --topics)".to_owned());
+        }
+        if topic.sampler.as_ref().is_some_and(|sampler| sampler.tally.unreadable > 0) {
+            note("Some batches are damaged, or too large to decompress, and were passed over".to_owned());
+        }
+        !has_traffic && (topic.undated.is_some() || !errors.is_empty() || topic.logs.is_empty())
+    }
+
+    fn finish(mut self, grid: Grid) -> Traffic {
+        let newest_ms = self.newest_ms();
+        let (mut active, mut idle) = (Vec::new(), Vec::new());
+        for (index, mut topic) in std::mem::take(&mut self.topics).into_iter().enumerate() {
+            if self.note(index, &topic, grid) {
+                continue;
+            }
+            // The marker of a transaction that has timed out is no traffic.
+            let sums = topic.sampler.as_ref().map(|sampler| &sampler.tally.sums);
+            if topic.offsets() <= sums.filter(|sums| sums.records == 0.0).map_or(0.0, |sums| sums.markers) {
+                idle.push((self.source.topics[index].name.clone(), topic.logs.len()));
+                continue;
+            }
+            let partitions = topic.ranges().filter(|range| !range.is_empty()).count();
+            let sample = topic.sampler.take().and_then(|sampler| Sample::of(sampler, partitions)).map(Rc::new);
+            active.push((index, topic, sample));
+        }
+        let samples = Vec::from_iter(active.iter().filter_map(|(_, topic, sample)| Some((topic.offsets(), sample.clone()?))));
+        let mut profiles = Vec::new();
+        for (index, topic, sample) in active {
+            let about = &self.source.topics[index];
+            let offsets = topic.offsets();
+            let sample = sample.or_else(|| {
+                self.notes.add("No records were sampled (--max-bytes), so they are assumed to be like those of another topic", &about.name);
+                let distance = |other: f64| (other / offsets).max(offsets / other);
+                samples.iter().min_by(|a, b| distance(a.0).total_cmp(&distance(b.0))).map(|(_, sample)| Rc::clone(sample))
+            });
+            profiles.extend(sample.map(|sample| topic.into_profile(about, sample, grid, self.request.watch_s)));
+        }
+        let period = Period::of(profiles.iter().map(|profile| &profile.timeline), grid, self.request.last_s, newest_ms);
+        for profile in &mut profiles {
+            let rates = period.rates([(&profile.timeline, profile.sample.record_share())].into_iter());
+            (profile.rate, profile.peak) = (rates.mean, rates.peak);
+        }
+        profiles.sort_by(|a, b| b.bytes_per_s().total_cmp(&a.bytes_per_s()));
+        let Source { fetched_bytes, lookups, .. } = self.source;
+        let period = Some(period).filter(|_| !profiles.is_empty());
+        Traffic { end_ms: self.times.end, period, profiles, idle, notes: self.notes, fetched_bytes, lookups }
+    }
+}
+
+impl Seen {
+    /// Without its rates, which depend on the period of all topics.
+    fn into_profile(self, about: &Topic, sample: Rc<Sample>, grid: Grid, watch_s: u32) -> Profile {
+        let counts = Vec::from_iter(self.ranges().map(|range| range.end - range.start));
+        let (shares, is_skewed) = skew(&counts, sample.sums.batch_records.mean());
+        let timeline = match self.walk {
+            Some(walk) => Timeline::Dated { spans: walk.spans, known_from: self.known_from_ms.map_or(0, |ms| grid.tick_of(ms)) },
+            None => Timeline::Watched { rates: self.arrivals, each_ms: watch_intervals(watch_s).1.as_millis() as i64 },
+        };
+        // A partition that is being moved has more for a while.
+        let replicas = about.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1).max(1);
+        let (name, settings, readers) = (about.name.clone(), self.settings, self.readers);
+        Profile { name, replicas, settings, shares, is_skewed, timeline, rate: 0.0, peak: 0.0, sample, readers }
+    }
+}
+
+/// Their number and their length.
+fn watch_intervals(watch_s: u32) -> (u32, Duration) {
+    let looks = watch_s.clamp(1, 120);
+    (looks, Duration::from_secs(watch_s.max(1).into()) / looks)
+}
+
+const MAJOR_TOPICS: usize = 64;
+/// Their committed offsets are in memory together.
+const GROUPS_AT_ONCE: usize = 200;
+/// Brokers look for expired segments every few minutes.
+const DELETION_WITHIN_MS: i64 = 3_600_000;
+/// 2011. A timestamp before it is made up, or in seconds.
+const KAFKA_BEGAN_MS: i64 = 1_293_840_000_000;
