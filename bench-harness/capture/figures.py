@@ -3,14 +3,14 @@
 import re
 import tomllib
 
-NUMBER = "([0-9.]+)"
+NUMBER = r"(\d+(?:\.\d+)?)"
 COMMENTS = {
     "records/s": f"Measured: {NUMBER} records/s",
     "busiest second": f"and {NUMBER} in the busiest second",
-    "bytes of a record": f"A record has {NUMBER} bytes",
-    "records of a batch": f"a batch {NUMBER} records",
-    "stored share": f"stored in {NUMBER} %",
-    "hottest partition": f"hottest partition gets {NUMBER} %",
+    "bytes of a record": f"Bytes per record: {NUMBER}",
+    "records of a batch": f"Records per batch: {NUMBER}",
+    "stored share": f"Size as stored: {NUMBER}",
+    "hottest partition": f"hottest partition: {NUMBER}",
 }
 
 

@@ -47,10 +47,9 @@ pub(crate) fn survey(
     for pattern in request.topics.iter().filter(|pattern| !source.topics.iter().any(|topic| matches(pattern, &topic.name))) {
         notes.add("Left out, because no such topic exists, or it is internal, or this user may not describe it", pattern);
     }
-    let end_ms = unix_ms();
     let topics =
         source.settings()?.into_iter().zip(&source.topics).map(|(settings, topic)| Seen::new(settings, topic.partitions.len())).collect();
-    let mut survey = Survey { source, request, show, topics, notes, times: end_ms - 1_000 * i64::from(request.last_s)..end_ms };
+    let mut survey = Survey { source, request, show, topics, notes, times: 0..0 };
     survey.watch()?;
     survey.find_time()?;
     survey.check_dates()?;
@@ -72,7 +71,7 @@ struct Survey<'a> {
     /// In the order of the source's topics.
     topics: Vec<Seen>,
     notes: Notes,
-    /// The captured time.
+    /// The captured time, which ends where the watch begins.
     times: Range<i64>,
 }
 
@@ -148,7 +147,7 @@ impl Survey<'_> {
         (self.show)(Step::Began(&format!("watching the ends of {} for {watch_s} s", count(self.topics.len(), "topic"))));
         let ends = self.offsets(|_, _| Some(LATEST))?;
         let (began, end_ms) = (Instant::now(), unix_ms());
-        self.times.end = end_ms;
+        self.times = end_ms - 1_000 * i64::from(self.request.last_s)..end_ms;
         for ((topic, partition), end) in ends {
             self.topics[topic].logs[partition].watched = end.offset.max(0)..end.offset.max(0);
         }
@@ -193,7 +192,7 @@ impl Survey<'_> {
     }
 
     fn check_dates(&mut self) -> Result<(), ClientError> {
-        let Range { end: end_ms, .. } = self.times;
+        let end_ms = self.times.end;
         // Of the records that arrived during the watch, how many more are dated before it than in it.
         let mut old = vec![0; self.topics.len()];
         for ((topic, partition), found) in self.offsets(|_, log| (!log.watched.is_empty()).then_some(end_ms - SLACK_MS))? {
@@ -335,8 +334,8 @@ impl Survey<'_> {
         (self.show)(Step::Began("listing the groups"));
         match self.try_list_readers() {
             Err(ClientError::Interrupted) => return Err(ClientError::Interrupted),
-            Err(ClientError::Kafka { code, .. }) => self.notes.add_general(format!("Groups are missing, because of {}", code.name())),
-            Err(_) => self.notes.add_general("Groups are missing, because a coordinator does not answer".to_owned()),
+            Err(ClientError::Kafka { code, .. }) => self.notes.add_general(format!("Some groups are missing, because of {}", code.name())),
+            Err(_) => self.notes.add_general("Some groups are missing, because a coordinator does not answer".to_owned()),
             Ok(()) => {}
         }
         Ok(())

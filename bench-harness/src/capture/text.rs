@@ -128,7 +128,7 @@ impl<'a> Table<'a> {
         let hottest = topics.iter().map(|topic| topic.shares[0] * topic.rate.max(1e-6)).sum::<f64>() / sums.records;
         out.comment(&format!("Measured: {} records/s, and {} in the busiest {step}.", rounded(self.rates.mean), rounded(self.rates.peak)));
         out.comment(&format!(
-            "A record has {} bytes and a batch {} records, stored in {} % of their size. The hottest partition gets {} %.",
+            "Bytes per record: {}. Records per batch: {}. Size as stored: {} %. Share of the hottest partition: {} %.",
             rounded(sums.record_bytes()),
             rounded(sums.batch_records.mean()),
             rounded(100.0 * sums.compressed_share()),

@@ -36,6 +36,8 @@ pub(super) struct Period {
     pub(super) steps: u32,
     /// The tick after the last record.
     active_end: u32,
+    /// The ticks from this one on only complete the last step.
+    length: u32,
 }
 
 /// Records per second, each for the same time.
@@ -87,11 +89,15 @@ impl Period {
             }
         }
         let runs = is_active[..active_end as usize].chunk_by(|a, b| a == b).filter(|run| !run[0]);
-        let mut silences: Vec<u32> = runs.map(|run| run.len() as u32).filter(|ticks| *ticks >= grid.ticks_per_step).collect();
+        let mut silences: Vec<u32> = runs.map(|run| run.len() as u32).collect();
         silences.sort_unstable();
+        // The pauses within bursts say nothing of those between them.
+        if silences.last().is_some_and(|longest| *longest >= grid.ticks_per_step) {
+            silences.retain(|ticks| *ticks >= grid.ticks_per_step);
+        }
         let usual = silences.get(silences.len() / 2).copied().unwrap_or(0);
         let ticks = (active_end + usual).min(length_s / grid.step_s * grid.ticks_per_step).max(active_end).max(watched_ticks);
-        Period { grid, steps: ticks.div_ceil(grid.ticks_per_step), active_end }
+        Period { grid, steps: ticks.div_ceil(grid.ticks_per_step), active_end, length: ticks }
     }
 
     pub(super) fn seconds(self) -> u32 {
@@ -114,6 +120,11 @@ impl Period {
                     // What is gone was like what is left. Less than a step is too little to go by.
                     let known = self.active_end.saturating_sub(*known_from).max(self.grid.ticks_per_step) as usize;
                     (0..*known_from as usize).rev().for_each(|tick| own[tick] = own.get(tick + known).copied().unwrap_or(0.0));
+                    // A load of 10.1 s must not lose a tenth of its rate. A single burst must not grow.
+                    if self.steps >= LASTING_STEPS {
+                        let (measured, rest) = own.split_at_mut(self.length as usize);
+                        rest.fill(mean(measured));
+                    }
                 }
                 Timeline::Watched { rates, each_ms } => {
                     let tick_ms = self.grid.tick_ms();
@@ -177,6 +188,7 @@ fn mean(values: &[f64]) -> f64 {
 }
 
 const STEPS_MAX: u64 = 600;
+const LASTING_STEPS: u32 = 4;
 const TOLERANCE: f64 = 0.12;
 
 #[cfg(test)]
@@ -195,6 +207,7 @@ mod tests {
     #[test]
     fn a_steady_load_is_one_rate_without_the_silence_after_it() {
         assert_eq!(rates(&[(0, 200, 20_000.0)], 0), Rates { each_s: 20, list: vec![1_000.0], mean: 1_000.0, peak: 1_000.0 });
+        assert_eq!((rates(&[(0, 101, 10_100.0)], 0).list, rates(&[(0, 2, 500.0)], 0).list), (vec![1_000.0], vec![500.0]));
     }
 
     #[test]

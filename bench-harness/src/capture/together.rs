@@ -41,6 +41,9 @@ impl Section {
     /// A group has one producer and each partition once, and each of its batches began while the first one waited.
     fn at_once(&self, of_markers: bool) -> Option<f64> {
         let mut all: Vec<Seen> = self.0.iter().copied().filter(|seen| seen.is_marker == of_markers).collect();
+        // The partitions do not begin at quite the same time, and until all have begun, groups are incomplete.
+        all.sort_unstable_by_key(|seen| seen.first_ms);
+        all.drain(..all.len() / 5);
         all.sort_unstable();
         let (mut groups, mut start) = (0u32, 0);
         while let Some(first) = all.get(start) {

@@ -189,7 +189,7 @@ fn timestamps_that_say_nothing_of_arrival_are_named() {
         let remark = file.split_once(&format!(": {topic}.")).and_then(|(before, _)| before.rsplit("say nothing of arrival").next());
         assert!(remark.is_some_and(|remark| remark.contains(why)), "{topic}: {out:?}");
     }
-    assert!(file.contains("[streams.backfill]") && file.contains("a batch 3 records") && !file.contains("[streams.ahead]"), "{file}");
+    assert!(file.contains("[streams.backfill]") && file.contains("Records per batch: 3.") && !file.contains("[streams.ahead]"), "{file}");
 }
 
 #[test]
