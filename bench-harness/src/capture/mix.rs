@@ -21,7 +21,7 @@ impl Bucket {
 impl Mix {
     pub(super) fn add(&mut self, size: usize) {
         let power = size.max(2).ilog2();
-        let index = if size < 2 { size } else { 2 * power as usize + (size >> (power - 1) & 1) };
+        let index = if size < 2 { size } else { 2 * power as usize + ((size >> (power - 1)) & 1) };
         self.add_at(index, Bucket { count: 1.0, sum: size as f64 });
     }
 

@@ -129,6 +129,12 @@ impl Source {
         Ok(found)
     }
 
+    /// Fails with the address and the cause if a leader cannot be reached. Notes have neither.
+    pub(super) fn check_reach(&mut self) -> Result<(), ClientError> {
+        let silent = self.lost.iter().find(|(_, code)| **code == ErrorCode::NetworkException).map(|(place, _)| self.leader(*place));
+        silent.map_or(Ok(()), |node| self.cluster.about(&To::Node(node)).map(drop))
+    }
+
     fn keep_rate(&self, began: Instant, bytes: u64) -> Result<(), ClientError> {
         self.pause(Duration::from_secs_f64(bytes as f64 / self.bytes_per_s_max as f64).saturating_sub(began.elapsed()))
     }

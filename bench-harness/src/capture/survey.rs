@@ -146,6 +146,10 @@ impl Survey<'_> {
         let watch_s = self.request.watch_s;
         (self.show)(Step::Began(&format!("watching the ends of {} for {watch_s} s", count(self.topics.len(), "topic"))));
         let ends = self.offsets(|_, _| Some(LATEST))?;
+        if ends.is_empty() {
+            // Most likely the brokers advertise addresses of another network.
+            self.source.check_reach()?;
+        }
         let (began, end_ms) = (Instant::now(), unix_ms());
         self.times = end_ms - 1_000 * i64::from(self.request.last_s)..end_ms;
         for ((topic, partition), end) in ends {

@@ -47,7 +47,7 @@ fn head(out: &mut Lines, traffic: &Traffic, period: Period, request: &Request, t
     out.comment("Topics and groups that the user may not describe, and consumers without a group, cannot be seen.");
     traffic.notes.lines(request.is_anonymous).for_each(|line| out.comment(&line));
     out.line(format!("title = \"Captured traffic of {topics}\""));
-    out.line(format!("duration_s = {seconds}\nwarmup_s = 10"));
+    out.line(format!("duration_s = {}\nwarmup_s = 10", seconds.min(DURATION_S_MAX)));
     let load: f64 = tables.iter().map(|table| table.peak_batches() / BATCHES_PER_THREAD + table.peak_bytes() / BYTES_PER_THREAD).sum();
     if load > 1.0 {
         out.line(format!("generator.threads = {}", load.ceil().min(16.0)));
@@ -424,6 +424,7 @@ fn toml_value(text: &str) -> String {
 }
 
 const COLUMNS: usize = 130;
+const DURATION_S_MAX: u32 = 604_800;
 const SETS_MAX: usize = 6;
 const HOT_PARTITIONS_MAX: usize = 32;
 /// Producers, groups, or members of a set. Each has a connection to every broker.

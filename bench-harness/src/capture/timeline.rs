@@ -118,7 +118,8 @@ impl Period {
                         ticks.iter_mut().for_each(|records| *records += each);
                     }
                     // What is gone was like what is left. Less than a step is too little to go by.
-                    let known = self.active_end.saturating_sub(*known_from).max(self.grid.ticks_per_step) as usize;
+                    let end = spans.iter().map(|span| span.end).max().unwrap_or(0).min(self.active_end);
+                    let known = end.saturating_sub(*known_from).max(self.grid.ticks_per_step) as usize;
                     (0..*known_from as usize).rev().for_each(|tick| own[tick] = own.get(tick + known).copied().unwrap_or(0.0));
                     // A load of 10.1 s must not lose a tenth of its rate. A single burst must not grow.
                     if self.steps >= LASTING_STEPS {
@@ -178,7 +179,8 @@ impl Rates {
             }
             dips <= 2 && means().fold(0.0, f64::max) + (TOLERANCE * self.peak).max(unnoticed) >= self.peak
         };
-        let length = (1..=steps).rev().find(|length| steps.is_multiple_of(*length) && fits(*length)).unwrap_or(1);
+        let is_allowed = |length: usize| length == steps || steps.is_multiple_of(length) && self.each_s * length as u32 <= EACH_S_MAX;
+        let length = (1..=steps).rev().find(|length| is_allowed(*length) && fits(*length)).unwrap_or(1);
         Rates { each_s: self.each_s * length as u32, list: self.list.chunks(length).map(mean).collect(), ..*self }
     }
 }
@@ -188,6 +190,8 @@ fn mean(values: &[f64]) -> f64 {
 }
 
 const STEPS_MAX: u64 = 600;
+/// The limit of a scenario.
+const EACH_S_MAX: u32 = 86_400;
 const LASTING_STEPS: u32 = 4;
 const TOLERANCE: f64 = 0.12;
 
