@@ -16,12 +16,14 @@ pub(crate) struct SegmentRef<'a, D: Disk> {
     pub(super) store: &'a ShardLogs<D>,
     pub(super) log: &'a LogInner<D>,
     pub(super) base: Offset,
+    /// Checked reads go through the page cache where they can, instead of straight to the disk.
+    pub(super) uses_cache: bool,
 }
 
 impl<D: Disk> ShardLogs<D> {
     /// The segment with this base offset.
     pub(crate) fn segment<'a>(&'a self, log: &'a LogInner<D>, base: Offset) -> SegmentRef<'a, D> {
-        SegmentRef { store: self, log, base }
+        SegmentRef { store: self, log, base, uses_cache: false }
     }
 }
 

@@ -24,7 +24,7 @@ impl<D: Disk> SegmentRef<'_, D> {
     /// Makes sure that the bytes `from..to` of a segment's file, below its send mark, are what was written there. Fine if the segment is
     /// gone.
     pub(crate) async fn ensure_verified(&self, from: u32, to: u32) -> StorageResult<()> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         super::load::load_head_for(store, log, base, to).await?;
         self.forget_evicted(from, to).await?;
         let mut unknown = 0;
@@ -105,7 +105,7 @@ impl<D: Disk> SegmentRef<'_, D> {
     /// Blocks that have left the page cache since they were checked are checked again, those besides that a reader in sequence has read
     /// ahead soon: the disk may return something else. One question to the kernel where all are there.
     async fn forget_evicted(&self, from: u32, to: u32) -> StorageResult<()> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         if !store.open.send_supported.get() {
             return Ok(());
         }
@@ -155,7 +155,7 @@ impl<D: Disk> SegmentRef<'_, D> {
 
     /// Sums of what the disk has. Through the page cache and off this thread where `sendfile` will read; `None` when the segment is gone.
     async fn found_sums(&self, blocks: &[(u32, u32)], end: u32) -> StorageResult<Option<Vec<u32>>> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         let (Some((first, _)), Some((last, _))) = (blocks.first(), blocks.last()) else { return Ok(Some(Vec::new())) };
         let from = first * SUM_BLOCK_BYTES;
         let begun = self.generation();
@@ -177,7 +177,7 @@ impl<D: Disk> SegmentRef<'_, D> {
 
     /// Reports and counts a block whose checksum does not match: once for each block.
     pub(crate) fn report_damage(&self, block: u32, end: u32) -> StorageError {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         let start = block * SUM_BLOCK_BYTES;
         let offset = {
             let state = log.state.borrow();
@@ -195,7 +195,7 @@ impl<D: Disk> SegmentRef<'_, D> {
 
     /// Makes sure that all of a segment's sums are known. Fine if the segment is gone.
     pub(crate) async fn load_sums(&self) -> StorageResult<()> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         if self.missing_sums().is_none() {
             return Ok(());
         }
@@ -225,7 +225,7 @@ impl<D: Disk> SegmentRef<'_, D> {
 
     /// The sums that are wanted, and how far the sidecar had them.
     async fn load_wanted(&self, wanted: Wanted) -> StorageResult<Option<(SegmentSums, u32)>> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         let path = log.path(&name::sums_file(base));
         let rebuilt = || {
             store.damage.sidecars_rebuilt.update(|count| count + 1);
@@ -289,7 +289,7 @@ impl<D: Disk> SegmentRef<'_, D> {
 
     /// Saves a segment's sidecar; durable with the next sync of the file system.
     pub(crate) async fn save_sums(&self) -> StorageResult<()> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         match self.load_sums().await {
             // An unreadable segment gets no checksum file; reads of it return the error.
             Err(error) if error.is_of_one_log() => {

@@ -335,6 +335,47 @@ fn a_copying_reader_gets_what_lies_before_damage_and_then_the_error() {
     shard.unwrap().join().unwrap();
 }
 
+/// Bytes that the calling thread has had read from devices. A shard's direct reads count for it.
+fn bytes_read_from_disks() -> u64 {
+    let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+    counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).map_or(0, |bytes| bytes.parse().unwrap())
+}
+
+#[test]
+fn searches_by_time_read_and_check_a_block_once_and_again_when_it_has_left_the_page_cache() {
+    let temp = tempfile::tempdir().unwrap();
+    let root = temp.path().to_path_buf();
+    let shard = coreline_reactor::Executor::default().spawn(move || async move {
+        let (path, expected) = cold_log(&root).await;
+        let (store, tasks) = open(&root).await;
+        let log = store.open_log(tp(0), log_config()).await.unwrap();
+        let end = log.log_end_offset();
+        log.set_high_watermark(end);
+        let search = async |number: i64| log.offset_for_timestamp(1_000_000 + number, end).await.map(|found| found.unwrap().offset.get());
+        let search_all = async || {
+            for number in (0..1100).step_by(7) {
+                assert_eq!(search(number).await.unwrap(), 2 * number);
+            }
+            assert_eq!(log.max_timestamp(end).await.unwrap().unwrap().offset.get(), 2 * 1099);
+            (store.stats().checked_bytes, bytes_read_from_disks())
+        };
+        let first = search_all().await;
+        assert!((1 << 20..=expected.len() as u64).contains(&first.0), "{first:?}");
+        assert_eq!(search_all().await, first);
+
+        let at: usize = (0..210).map(|number| batch(number).size_bytes()).sum();
+        let file = File::options().write(true).open(&path).unwrap();
+        file.write_all_at(&[!expected[at + 100]], at as u64 + 100).unwrap();
+        file.sync_all().unwrap();
+        nix::fcntl::posix_fadvise(&file, 0, 0, nix::fcntl::PosixFadviseAdvice::POSIX_FADV_DONTNEED).unwrap();
+        let error = search(210).await.unwrap_err().to_string();
+        assert!(error.contains("checksum mismatch"), "{error}");
+        assert_eq!(search(700).await.unwrap(), 1400);
+        close(store, tasks).await;
+    });
+    shard.unwrap().join().unwrap();
+}
+
 /// A block that was found good, has left the page cache and comes back changed.
 #[test]
 fn what_comes_from_the_disk_again_is_checked_again() {

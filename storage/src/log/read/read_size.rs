@@ -1,13 +1,11 @@
 //! Finds out how much a read of old records would return, without reading what is then not sent.
 
-use std::os::fd::AsFd;
-
 use coreline_wire::ids::Offset;
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 
 use super::read_plan::{KnownBatch, ScanHint};
-use crate::io::{Disk, page_cache};
+use crate::io::Disk;
 use crate::log::shard_logs::ShardLogs;
 use crate::log::{Log, LogInner, index_loader};
 use crate::segment::sums::SUM_BLOCK_BYTES;
@@ -48,18 +46,10 @@ pub(in crate::log) async fn cached_batches<D: Disk>(
     (base, from): (Offset, u32),
     offset: Offset,
 ) -> Option<ScanHint> {
-    let segment = store.segment(log, base);
-    let begun = (segment.generation(), log.swaps.get());
     let len = Some(log.config.borrow().index_interval_bytes).filter(|interval| *interval <= SUM_BLOCK_BYTES)? + HEADER_BYTES as u32;
     let (mark, size) = log.state.borrow().segments.get(base).map(|s| (s.send_mark(store.disk.alignment() as u32), s.size))?;
     let to = Some(from.saturating_add(len).min(mark)).filter(|to| from < *to)?;
-    segment.ensure_verified(from, to).await.ok()?;
-    let file = segment.send_file().await.ok()??;
-    if (segment.generation(), log.swaps.get()) != begun || !page_cache::has_pages(file.as_fd(), from.into(), to.into()) {
-        return None;
-    }
-    let mut window = vec![0; (to - from) as usize];
-    nix::sys::uio::pread(file.as_fd(), &mut window, from.into()).ok().filter(|read| *read == window.len())?;
+    let window = store.segment(log, base).read_through_cache(from, to).await?;
     let (mut batches, mut position) = (Vec::new(), from);
     while let Some(bytes) = window.get((position - from) as usize..).filter(|bytes| bytes.len() >= HEADER_BYTES) {
         let header = BatchHeader::parse(bytes).ok()?;

@@ -142,7 +142,7 @@ fn lies_within(error: &StorageError, from: u32, bytes: u32) -> bool {
 
 /// Whether the batches below `next_offset` may be returned as a file span. `sendfile` leaves references to the file's pages in a socket,
 /// so their bytes must never change.
-fn may_send<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, next_offset: Offset) -> bool {
+pub(super) fn may_send<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, next_offset: Offset) -> bool {
     let state = log.state.borrow();
     store.open.send_supported.get() && next_offset <= state.high_watermark && !state.cuts.is_running()
 }
@@ -204,7 +204,7 @@ impl<D: Disk> SegmentRef<'_, D> {
 
     /// The segment's descriptor for `sendfile`; `None` when this disk has none, or when the file is gone.
     pub(in crate::log) async fn send_file(&self) -> StorageResult<Option<Arc<SendFile>>> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         let key = (log.tp, base);
         if let Some(file) = store.open.files().send(key) {
             return Ok(Some(file));

@@ -1,12 +1,14 @@
 //! Walks the batch headers of a segment: from the file below the flushed mark, from memory above it.
 
+use std::os::fd::AsFd;
+
 use bytes::Bytes;
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 
 use crate::error::{StorageError, StorageResult};
-use crate::io::{Disk, DiskFile, IoOp};
+use crate::io::{Disk, DiskFile, IoOp, page_cache};
 use crate::log::segment_ref::SegmentRef;
 use crate::log::write::segment_writer::segment_file;
 use crate::segment::sums::SUM_BLOCK_BYTES;
@@ -25,8 +27,8 @@ pub(crate) struct ScannedBatch {
 }
 
 impl<D: Disk> SegmentRef<'_, D> {
-    /// Reads bytes `from..to` of a segment, which are what was written there, whatever was found before. `None` when the segment is gone or
-    /// was cut below `to`.
+    /// Reads bytes `from..to` of a segment, which are what was written there: without `uses_cache`, whatever was found before. `None` when
+    /// the segment is gone or was cut below `to`.
     pub(crate) async fn read_range(&self, from: u32, to: u32) -> StorageResult<Option<Bytes>> {
         self.read(true, from, to).await
     }
@@ -37,7 +39,7 @@ impl<D: Disk> SegmentRef<'_, D> {
     }
 
     async fn read(&self, checked: bool, from: u32, to: u32) -> StorageResult<Option<Bytes>> {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         let alignment = store.disk.alignment() as u32;
         // The caller's positions are of this generation: no other task ran in between.
         let (wanted, swaps) = (self.generation(), log.swaps.get());
@@ -55,6 +57,14 @@ impl<D: Disk> SegmentRef<'_, D> {
         }
         let file_end = to.min(mark);
         let is_gone = || self.generation() != wanted || log.swaps.get() != swaps || log.state.borrow().is_without(base);
+        if checked && self.uses_cache {
+            if let Some(bytes) = Box::pin(self.read_through_cache(from, file_end)).await {
+                return Ok(Some(followed_by(bytes, &memory)));
+            }
+            if is_gone() {
+                return Ok(None);
+            }
+        }
         let file = match segment_file(store, log, base).await {
             // Removed between the look and the open.
             Err(error) if error.is_not_found() && is_gone() => return Ok(None),
@@ -67,14 +77,28 @@ impl<D: Disk> SegmentRef<'_, D> {
             true => Box::pin(self.read_checked(&file, from, file_end)).await?,
             false => Some(file.read_at(u64::from(from), (file_end - from) as usize).await?),
         };
-        let Some(mut bytes) = read else { return Ok(None) };
+        let Some(bytes) = read else { return Ok(None) };
         if bytes.len() != (file_end - from) as usize {
             return Err(self.corrupt(u64::from(from) + bytes.len() as u64, format!("the file ends before position {file_end}")));
         }
-        for slice in memory {
-            bytes.extend_from_slice(&slice);
+        Ok(Some(followed_by(bytes, &memory)))
+    }
+
+    /// Bytes `from..to` of the file, below its send mark. Their blocks are checked when they enter the page cache, and serve the next reads
+    /// from there. `None` if a read from the disk has to answer, which also reports damage. The log may have changed then.
+    pub(super) async fn read_through_cache(&self, from: u32, to: u32) -> Option<Vec<u8>> {
+        let version = || (self.generation(), self.log.swaps.get());
+        let begun = version();
+        self.ensure_verified(from, to).await.ok()?;
+        let file = self.send_file().await.ok()??;
+        // Nothing is checked of a segment that is gone.
+        let is_same = version() == begun && !self.log.state.borrow().is_without(self.base);
+        if !is_same || !page_cache::has_pages(file.as_fd(), from.into(), to.into()) {
+            return None;
         }
-        Ok(Some(bytes.into()))
+        let mut bytes = vec![0; (to - from) as usize];
+        nix::sys::uio::pread(file.as_fd(), &mut bytes, from.into()).ok().filter(|read| *read == bytes.len())?;
+        Some(bytes)
     }
 
     /// Walks batches from `from` (a batch's start) up to `to`, calling `visit` for each; it says whether to continue. Stops at `to` even
@@ -128,6 +152,11 @@ impl<D: Disk> SegmentRef<'_, D> {
             read => read,
         }
     }
+}
+
+fn followed_by(mut of_file: Vec<u8>, memory: &[Bytes]) -> Bytes {
+    memory.iter().for_each(|slice| of_file.extend_from_slice(slice));
+    of_file.into()
 }
 
 fn concat(mut slices: Vec<Bytes>) -> Bytes {

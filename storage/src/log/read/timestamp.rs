@@ -10,6 +10,7 @@ use coreline_wire::record::iter::Records;
 use coreline_wire::record::validate::timestamp_of;
 use coreline_wire::record::{Compression, TimestampType};
 
+use super::reader::may_send;
 use super::scan::ScannedBatch;
 use crate::error::StorageResult;
 use crate::io::Disk;
@@ -54,7 +55,7 @@ async fn try_first_at_or_after<D: Disk>(log: &Rc<LogInner<D>>, timestamp_ms: i64
         if base >= upper {
             return Ok(None);
         }
-        if !older && let Some(found) = store.segment(log, base).first_at_or_after(timestamp_ms, upper).await? {
+        if !older && let Some(found) = searched(&store, log, base, upper).first_at_or_after(timestamp_ms, upper).await? {
             return Ok(Some(found));
         }
         let end = log.state.borrow().segments.get(base).map_or(base.next(), |s| s.next_offset);
@@ -133,10 +134,10 @@ async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>
             }
             true
         };
-        store.segment(log, base).scan(from.map_or(0, |(position, _)| position), size, visit).await?;
+        searched(store, log, base, upper).scan(from.map_or(0, |(position, _)| position), size, visit).await?;
     }
     if let Some((base, batch)) = across_start
-        && let Some(bytes) = store.segment(log, base).read_range(batch.position, batch.end).await?
+        && let Some(bytes) = searched(store, log, base, upper).read_range(batch.position, batch.end).await?
     {
         let largest = move || {
             let mut best = None;
@@ -156,6 +157,11 @@ async fn largest_by_headers<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>
     }
 }
 
+/// Clients ask for similar times again and again, so a search uses the page cache wherever a fetch would.
+fn searched<'a, D: Disk>(store: &'a ShardLogs<D>, log: &'a LogInner<D>, base: Offset, upper: Offset) -> SegmentRef<'a, D> {
+    SegmentRef { uses_cache: may_send(store, log, upper), ..store.segment(log, base) }
+}
+
 fn segment_at<D: Disk>(log: &LogInner<D>, offset: Offset) -> Option<(Offset, Option<i64>)> {
     let state = log.state.borrow();
     let segment = state.segments.at_or_after(offset)?;
@@ -164,7 +170,7 @@ fn segment_at<D: Disk>(log: &LogInner<D>, offset: Offset) -> Option<(Offset, Opt
 
 impl<D: Disk> SegmentRef<'_, D> {
     async fn first_at_or_after(&self, timestamp_ms: i64, upper: Offset) -> Lookup {
-        let SegmentRef { store, log, base } = *self;
+        let SegmentRef { store, log, base, .. } = *self;
         index_loader::ensure(store, log, base).await?;
         let (mut from, size, log_start) = {
             let state = log.state.borrow();
