@@ -1,6 +1,8 @@
 //! The metrics of topics and groups in `/metrics`. They are collected for each request: from every shard, and for lags from the group
 //! coordinator, which runs on this shard, and from the leaders of the partitions.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coreline_coordinator::group::Reading;
@@ -103,7 +105,7 @@ pub(super) async fn lags(
     by_partition: bool,
     sees: Sees<'_>,
 ) -> (Vec<Lag>, usize) {
-    let mut behind = Behind { topics, sees, most, by_partition, found: Vec::new(), left_out: 0 };
+    let mut behind = Behind::new(topics, sees, most, by_partition);
     let mut pace = Pace::new();
     let groups = shard.coordinator.as_ref();
     for slot in 0..groups.map_or(0, |groups| groups.inspect(|machine| machine.images().count())) {
@@ -136,27 +138,46 @@ fn lag_in(topics: &Topics, topic: TopicId, partition: i32, offset: Option<Offset
     topics.get(&topic)?.lag(partition, offset.unwrap_or(Offset::NONE))
 }
 
+/// The lags of a group without offsets in a topic. They are the same for all groups, so the work of each is that of its own offsets.
+struct Unread {
+    /// With their partitions, the largest first. Partitions whose leader has not reported its log are missing.
+    lags: Vec<(u64, i32)>,
+    /// `None` if one is missing.
+    sum: Option<u64>,
+}
+
+impl Unread {
+    fn of(topics: &Topics, topic: TopicId, partitions: i32) -> Unread {
+        let mut lags = Vec::from_iter((0..partitions).filter_map(|partition| Some((lag_in(topics, topic, partition, None)?, partition))));
+        lags.sort_by_key(|(lag, _)| Reverse(*lag));
+        Unread { sum: (lags.len() == partitions as usize).then(|| lags.iter().map(|(lag, _)| lag).sum()), lags }
+    }
+}
+
 /// The largest lags so far; at most twice the requested number are kept.
 struct Behind<'a> {
     topics: &'a Topics,
     sees: Sees<'a>,
     most: usize,
     by_partition: bool,
+    /// By topic and number of partitions, which may grow meanwhile.
+    unread: BTreeMap<(TopicId, i32), Rc<Unread>>,
     found: Vec<Lag>,
+    /// So many lags of at least this size are kept that only a larger one counts.
+    floor: Option<u64>,
     left_out: usize,
 }
 
-impl Behind<'_> {
-    /// Processes the first of these groups; returns the number of offsets processed and after which group to continue.
+impl<'a> Behind<'a> {
+    fn new(topics: &'a Topics, sees: Sees<'a>, most: usize, by_partition: bool) -> Behind<'a> {
+        Behind { topics, sees, most, by_partition, unread: BTreeMap::new(), found: Vec::new(), floor: None, left_out: 0 }
+    }
+
+    /// Processes the first of these groups; returns the number of lags processed and after which group to continue.
     fn some_groups<'g>(&mut self, groups: impl Iterator<Item = (&'g str, Vec<Reading>)>) -> (usize, Option<String>) {
-        let topics = self.topics;
         let mut seen = 0;
         for (group, readings) in groups {
-            seen += 1;
-            for Reading { topic, id, offsets } in readings {
-                seen += offsets.len();
-                self.note_all(group, &topic, (0..).zip(offsets).map(|(partition, offset)| lag_in(topics, id, partition, offset)));
-            }
+            seen += 1 + readings.iter().map(|reading| self.note_reading(group, reading)).sum::<usize>();
             if seen >= OFFSETS_PER_TURN {
                 return (seen, Some(group.to_owned()));
             }
@@ -164,10 +185,45 @@ impl Behind<'_> {
         (seen, None)
     }
 
+    /// As [`Self::note_all`], without a step for each partition. Returns the number of lags processed.
+    fn note_reading(&mut self, group: &str, &Reading { ref topic, id, partitions, ref offsets }: &Reading) -> usize {
+        let (topics, mut seen) = (self.topics, offsets.len());
+        if !self.is_shown(group, topic) {
+            return seen;
+        }
+        let unread = Rc::clone(self.unread.entry((id, partitions)).or_insert_with(|| {
+            seen += partitions as usize;
+            Rc::new(Unread::of(topics, id, partitions))
+        }));
+        let lag = |partition, offset| lag_in(topics, id, partition, offset);
+        if !self.by_partition {
+            let with = |sum: u64, &(partition, offset): &(i32, Offset)| Some(sum - lag(partition, None)? + lag(partition, Some(offset))?);
+            self.note(group, topic, None, unread.sum.and_then(|sum| offsets.iter().try_fold(sum, with)));
+            return seen;
+        }
+        for &(partition, offset) in offsets {
+            self.note(group, topic, Some(partition), lag(partition, Some(offset)));
+        }
+        let mut others = partitions as usize - offsets.len();
+        for &(lag, partition) in unread.lags.iter().filter(|(_, partition)| offsets.binary_search_by_key(partition, |at| at.0).is_err()) {
+            if Some(lag) <= self.floor {
+                break;
+            }
+            self.note(group, topic, Some(partition), Some(lag));
+            (seen, others) = (seen + 1, others - 1);
+        }
+        self.left_out += others;
+        seen
+    }
+
+    fn is_shown(&self, group: &str, topic: &str) -> bool {
+        (self.sees)(ResourceType::Group, group) && (self.sees)(ResourceType::Topic, topic)
+    }
+
     /// Notes the lags of all partitions of a topic, or their sum. If one is not known, the sum is left out, because a part of it would look
     /// like progress.
     fn note_all(&mut self, group: &str, topic: &str, lags: impl Iterator<Item = Option<u64>>) {
-        if !(self.sees)(ResourceType::Group, group) || !(self.sees)(ResourceType::Topic, topic) {
+        if !self.is_shown(group, topic) {
             return;
         }
         if self.by_partition {
@@ -178,7 +234,7 @@ impl Behind<'_> {
     }
 
     fn note(&mut self, group: &str, topic: &str, partition: Option<i32>, lag: Option<u64>) {
-        match lag {
+        match lag.filter(|lag| Some(*lag) > self.floor) {
             Some(records) => self.found.push(Lag { group: visible::label(group), topic: topic.to_owned(), partition, records }),
             None => self.left_out += 1,
         }
@@ -189,6 +245,7 @@ impl Behind<'_> {
 
     fn keep(&mut self) {
         let (found, more) = largest(std::mem::take(&mut self.found), self.most, |lag| lag.records);
+        self.floor = found.iter().map(|lag| lag.records).min().filter(|_| found.len() == self.most);
         (self.found, self.left_out) = (found, self.left_out + more);
     }
 
@@ -211,10 +268,10 @@ mod tests {
     fn the_groups_furthest_behind_are_kept_whatever_their_number() {
         let all = Vec::from_iter((0..5_000).map(|n| (format!("group-{n:04}\n"), Offset::new(n))));
         let id = TopicId([7; 16]);
-        let reading = |offset| vec![Reading { topic: "t".into(), id, offsets: vec![Some(offset)] }];
+        let reading = |offset| vec![Reading { topic: "t".into(), id, partitions: 1, offsets: vec![(0, offset)] }];
         let mut topics = Topics::new();
         topics.entry(id).or_default().add(&TopicShare::of_ends(id, &[(0, Offset::new(10_000))]));
-        let mut behind = Behind { topics: &topics, sees: &|_, _| true, most: 3, by_partition: false, found: Vec::new(), left_out: 0 };
+        let mut behind = Behind::new(&topics, &|_, _| true, 3, false);
         let (mut last, mut turns, mut most) = (None::<String>, 0, 0);
         loop {
             let (seen, more) = behind
@@ -231,5 +288,33 @@ mod tests {
         let kept: Vec<_> = lags.iter().map(|lag| (lag.group.as_str(), lag.topic.as_str(), lag.records)).collect();
         let expected = [(r"group-0000\n", "t", 10_000), (r"group-0001\n", "t", 9_999), (r"group-0002\n", "t", 9_998)];
         assert_eq!((&kept[..], left_out), (&expected[..], 4_997));
+    }
+
+    #[test]
+    fn partitions_without_an_offset_count_without_a_step_for_each_group() {
+        let id = TopicId([7; 16]);
+        let mut topics = Topics::new();
+        topics.entry(id).or_default().add(&TopicShare::of_ends(id, &Vec::from_iter((0..500).map(|p| (p, Offset::new(p.into()))))));
+        let names = Vec::from_iter((0..300).map(|n| format!("group-{n}")));
+        // The leader of partition 500 has not reported its log.
+        for (by_partition, partitions) in [(false, 500), (true, 500), (false, 501), (true, 501)] {
+            let [mut quick, mut plain] = [(); 2].map(|()| Behind::new(&topics, &|_, _| true, 400, by_partition));
+            let mut steps = 0;
+            for (n, group) in (0..).zip(&names) {
+                let offsets = vec![(n, Offset::new(7)), (499, Offset::new(n.into()))];
+                let offset = |partition| offsets.iter().find(|at| at.0 == partition).map(|at| at.1);
+                plain.note_all(group, "t", (0..partitions).map(|partition| lag_in(&topics, id, partition, offset(partition))));
+                steps += quick.note_reading(group, &Reading { topic: "t".into(), id, partitions, offsets });
+            }
+            // Of equal lags, any may be kept.
+            let [quick, plain] = [quick, plain].map(Behind::end).map(|(mut lags, left_out)| {
+                let least = lags.iter().map(|lag| lag.records).min();
+                let kept = lags.len();
+                lags.retain(|lag| Some(lag.records) > least);
+                (lags, least, kept, left_out)
+            });
+            assert_eq!(quick, plain);
+            assert!(steps < 300 * 500 / 10, "{steps} steps");
+        }
     }
 }

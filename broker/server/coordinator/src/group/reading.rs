@@ -17,8 +17,10 @@ pub struct Reading {
     pub topic: String,
     /// Its id.
     pub id: TopicId,
-    /// The committed offset of each of its partitions.
-    pub offsets: Vec<Option<Offset>>,
+    /// The number of its partitions.
+    pub partitions: i32,
+    /// Those with a committed offset, in order.
+    pub offsets: Vec<(i32, Offset)>,
 }
 
 impl GroupCoordinator {
@@ -45,15 +47,11 @@ impl Slot {
             let (id, partitions) = cluster.topic(topic)?;
             let stored = committed.and_then(|topics| topics.get(topic));
             // Offsets of a deleted topic with the same name do not apply, and -1 is how clients commit none.
-            let applies = |value: &&OffsetValue| [id, TopicId::ZERO].contains(&value.topic_id) && value.offset >= Offset::ZERO;
-            let offsets =
-                Vec::from_iter((0..partitions).map(|partition| stored?.get(&partition).filter(applies).map(|value| value.offset)));
+            let applies = |value: &OffsetValue| [id, TopicId::ZERO].contains(&value.topic_id) && value.offset >= Offset::ZERO;
+            let valid = stored.into_iter().flatten().filter(|(partition, value)| (0..partitions).contains(*partition) && applies(value));
+            let offsets = Vec::from_iter(valid.map(|(partition, value)| (*partition, value.offset)));
             let is_idle = !group.reads(&self.image, group_id, topic) && stored.into_iter().flat_map(BTreeMap::values).all(&is_overdue);
-            (assigned.contains(topic) || !is_idle && offsets.iter().any(Option::is_some)).then(|| Reading {
-                topic: topic.clone(),
-                id,
-                offsets,
-            })
+            (assigned.contains(topic) || !is_idle && !offsets.is_empty()).then(|| Reading { topic: topic.clone(), id, partitions, offsets })
         };
         topics.into_iter().filter_map(reading).collect()
     }
