@@ -106,6 +106,41 @@ fn three_formats_are_read_searched_and_written_and_keep_their_bytes() {
     assert_eq!(visitor.get("/records?topic=written&match=key&q=12").values().len(), 1);
 }
 
+/// How often the threads of a process have waited, which a call to the parser makes them do.
+fn waits(process: &std::process::Child) -> usize {
+    let of_thread = |thread: std::fs::DirEntry| {
+        let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
+        status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse::<usize>().ok())
+    };
+    std::fs::read_dir(format!("/proc/{}/task", process.id())).unwrap().flatten().filter_map(of_thread).sum()
+}
+
+#[test]
+fn the_parser_gets_many_records_at_once_and_each_keeps_its_place() {
+    const RECORDS: usize = 3000;
+    let node = Node::start(&["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"]);
+    node.run("topic create t -p 1", "");
+    node.register("t-value", SchemaType::Avro, CITY, &[]);
+    let lines = Vec::from_iter((0..RECORDS).map(|n| format!(r#"{{"name":"{n}"}}"#)));
+    let start = |args: &[&str]| cli::command(CORELINE, node.broker.addr, args).spawn().unwrap();
+    let (mut producer, mut consumer) = (start(&["produce", "t", "--schema", "t-value"]), start(&["consume", "t", "-d"]));
+    writeln!(producer.stdin.as_mut().unwrap(), "{}", lines.join("\n")).unwrap();
+    assert!(BufReader::new(consumer.stdout.as_mut().unwrap()).lines().take(RECORDS).map(Result::unwrap).eq(lines.iter().cloned()));
+    let counts = [&producer, &consumer].map(waits);
+    consumer.kill().and_then(|()| consumer.wait()).unwrap();
+    cli::ended(producer, &["produce"]).ok();
+    assert!(counts.iter().all(|count| *count < RECORDS / 3), "{counts:?} waits");
+
+    let input = format!("{}\n\n{}\n7\n{}\n", lines[0], lines[1], lines[2]);
+    run(&node, "produce t --schema t-value", &input).fails_with(1, &["line 4 of the input: the value does not fit", "2 records were sent"]);
+    // A group commits what was printed, and no more.
+    assert_eq!(
+        run(&node, r"consume t -d -g g -n 300 -f %i\n", "").ok().lines().collect::<Vec<_>>(),
+        Vec::from_iter((1..=300).map(|n| n.to_string()))
+    );
+    assert_eq!(run(&node, "consume t -d -g g -n 1", "").ok().trim(), lines[300]);
+}
+
 #[test]
 fn what_does_not_decode_stays_bytes_with_its_reason_and_leaves_a_search_in_doubt() {
     let node = Node::start(&[]);

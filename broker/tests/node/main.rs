@@ -42,7 +42,9 @@ mod stored_settings;
 mod subscriptions;
 mod tool;
 mod tool_files;
+mod tool_pipeline;
 mod tool_records;
+mod tool_requests;
 mod tour;
 mod typed;
 

@@ -213,8 +213,8 @@ fn work_that_ends_in_the_middle_says_how_far_it_came() {
         let lines = metrics.lines().filter(|line| line.starts_with("coreline_requests_total") && line.contains("\"DeleteTopics\""));
         lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum::<f64>()
     };
-    // The command asks for one topic after the other, so it has read the earlier answers.
-    until("the first deletions", || (answered() >= 10.0).then_some(()));
+    // The command sends one request after the other, so it has read the earlier answers.
+    until("the first deletions", || (answered() >= 2.0).then_some(()));
     kill(Pid::from_raw(child.id() as i32), Signal::SIGINT).unwrap();
     let said = testkit::cli::ended(child, &words);
     let of = |status: &str| said.out.lines().filter(|line| line.ends_with(status)).count();

@@ -1,16 +1,19 @@
 //! `Cluster`: all connections to a cluster. Routes each request to the right broker and retries where that can help.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, FindCoordinatorRequest};
 use kafka_protocol::protocol::Request;
 
 use super::address;
 use super::backoff::Backoff;
 use super::connection::{Connection, Sent};
+use super::many::{Results, in_order, only};
 use super::metadata::Topics;
-use super::{ClientError, Partition, Settings, text};
+use super::{ClientError, Settings, text};
 
 /// The receiver of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +31,10 @@ pub enum To {
 /// The purpose of a connection: long polls must not delay the heartbeats of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// Produce, and requests that are answered immediately.
+    /// Requests that are answered immediately.
     Short,
+    /// Produce. Any other request would drop the responses that are still due.
+    Produce,
     /// Fetch.
     Long,
     /// Group membership.
@@ -44,7 +49,8 @@ pub struct Cluster {
     /// Advertised addresses by broker.
     pub(super) nodes: BTreeMap<i32, String>,
     pub(super) controller: Option<i32>,
-    pub(super) leaders: BTreeMap<Partition, i32>,
+    /// By topic and the number of the partition; -1 for none.
+    pub(super) leaders: BTreeMap<String, Arc<[i32]>>,
     coordinators: BTreeMap<String, i32>,
 }
 
@@ -212,6 +218,11 @@ impl Cluster {
         if self.settings.stop.ends_wait() { Err(ClientError::Interrupted) } else { Ok(true) }
     }
 
+    /// The number of topics and groups whose leaders and coordinators it remembers.
+    pub fn known_routes(&self) -> usize {
+        self.leaders.len() + self.coordinators.len()
+    }
+
     /// Forgets leaders and coordinators.
     pub fn forget_routes(&mut self) {
         self.controller = None;
@@ -303,22 +314,54 @@ impl Cluster {
 
     /// The coordinator of a group.
     pub fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
-        if let Some(node) = self.coordinators.get(group) {
-            return Ok(*node);
+        only(self.coordinators_of(&[group]))
+    }
+
+    /// Who gets the requests about each of these distinct groups.
+    pub(super) fn receivers_of_groups(&mut self, groups: &[&str]) -> Results<To> {
+        if self.is_local() {
+            return vec![Ok(To::Any); groups.len()];
         }
+        self.coordinators_of(groups).into_iter().map(|node| node.map(To::Node)).collect()
+    }
+
+    fn coordinators_of(&mut self, groups: &[&str]) -> Results<i32> {
+        let unknown = Vec::from_iter(groups.iter().copied().filter(|group| !self.coordinators.contains_key(*group)));
+        let known = groups.iter().filter_map(|group| Some(((*group).to_owned(), Ok(*self.coordinators.get(*group)?))));
+        let mut found = Vec::from_iter(known);
+        let mut rest = &unknown[..];
+        while !rest.is_empty() {
+            let results = self.find_coordinators(rest).unwrap_or_else(|error| vec![Err(error); rest.len()]);
+            let asked;
+            (asked, rest) = rest.split_at(results.len());
+            found.extend(asked.iter().map(|group| (*group).to_owned()).zip(results));
+        }
+        in_order(groups, Ok(found))
+    }
+
+    /// One request. Before version 4 it is about the first group only.
+    fn find_coordinators(&mut self, groups: &[&str]) -> Result<Results<i32>, ClientError> {
+        let mut asked = groups;
         let make = |version| {
-            let request = FindCoordinatorRequest::default();
-            if version >= 4 { request.with_coordinator_keys(vec![text(group)]) } else { request.with_key(text(group)) }
+            if version >= 4 {
+                return FindCoordinatorRequest::default().with_coordinator_keys(groups.iter().map(|group| text(group)).collect());
+            }
+            asked = &groups[..1];
+            FindCoordinatorRequest::default().with_key(text(groups[0]))
         };
         let answer = self.call_node(BOOTSTRAP, Lane::Short, self.settings.answer, make)?;
-        let what = || format!("the coordinator of group '{group}'");
-        let (code, message, node, host, port) = match answer.coordinators.into_iter().next() {
-            Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
-            None => (answer.error_code, answer.error_message, answer.node_id, answer.host, answer.port),
+        let mut all = answer.coordinators;
+        if all.is_empty() {
+            let one = Coordinator::default().with_key(text(groups[0])).with_node_id(answer.node_id).with_host(answer.host);
+            all.push(one.with_port(answer.port).with_error_code(answer.error_code).with_error_message(answer.error_message));
+        }
+        let mut note = |found: &Coordinator| {
+            let group = found.key.as_str();
+            ClientError::check(found.error_code, found.error_message.as_deref(), || format!("the coordinator of group '{group}'"))?;
+            self.nodes.insert(*found.node_id, address::join(&found.host, found.port));
+            self.coordinators.insert(group.to_owned(), *found.node_id);
+            Ok(*found.node_id)
         };
-        ClientError::check(code, message.as_deref(), what)?;
-        self.nodes.insert(*node, address::join(&host, port));
-        self.coordinators.insert(group.to_string(), *node);
-        Ok(*node)
+        Ok(in_order(asked, Ok(all.iter().map(|found| (found.key.to_string(), note(found))).collect())))
     }
 }

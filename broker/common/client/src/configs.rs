@@ -7,10 +7,13 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
-    DescribeClusterRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, ListConfigResourcesRequest,
 };
+use kafka_protocol::protocol::Request;
 use serde::{Deserialize, Serialize};
 
+use super::many::{Results, only};
 use super::{ClientError, Cluster, To, text};
 
 /// The resource that settings belong to.
@@ -154,14 +157,50 @@ pub fn kind(code: i8) -> &'static str {
 
 /// Reads the settings of a resource, sorted by name; `None` for `names` reads all.
 pub fn describe(cluster: &mut Cluster, resource: &Resource, names: Option<&[String]>) -> Result<Vec<ConfigRow>, ClientError> {
-    let asked = resource.asked().with_configuration_keys(names.map(|names| names.iter().map(|name| text(name)).collect()));
-    let make = |_| DescribeConfigsRequest::default().with_resources(vec![asked.clone()]);
-    let to = resource.to(cluster)?;
-    cluster.ask(&to, make, |answer| match (answer.results.first(), resource) {
-        (Some(result), Resource::Topic(topic)) if result.error_code == 3 => Err(ClientError::NoTopic { topic: topic.clone() }),
-        (Some(result), _) => rows(result, resource),
-        (None, _) => Ok(Vec::new()),
+    only(describe_each(cluster, std::slice::from_ref(resource), names))
+}
+
+/// The same for distinct topics, or for one resource of any kind.
+pub fn describe_each(cluster: &mut Cluster, resources: &[Resource], names: Option<&[String]>) -> Results<Vec<ConfigRow>> {
+    let keys = names.map(|names| Vec::from_iter(names.iter().map(|name| text(name))));
+    let make = |some: Vec<&Resource>| {
+        DescribeConfigsRequest::default().with_resources(some.iter().map(|one| one.asked().with_configuration_keys(keys.clone())).collect())
+    };
+    let parts =
+        |answer: DescribeConfigsResponse| answer.results.into_iter().map(|result| (result.resource_name.to_string(), result)).collect();
+    ask_each(cluster, resources, Resource::to, make, parts, |result, resource| {
+        check_topic(result.error_code, resource)?;
+        rows(&result, resource)
     })
+}
+
+/// One request about resources that have the same receiver and distinct names, with retries. `parts` splits a response by those names.
+fn ask_each<R: Request, P, T>(
+    cluster: &mut Cluster,
+    resources: &[Resource],
+    receiver: impl FnOnce(&Resource, &mut Cluster) -> Result<To, ClientError>,
+    make: impl Fn(Vec<&Resource>) -> R,
+    parts: impl Fn(R::Response) -> Vec<(String, P)>,
+    read: impl Fn(P, &Resource) -> Result<T, ClientError>,
+) -> Results<T> {
+    let to = match resources.first().map_or(Ok(To::Any), |first| receiver(first, cluster)) {
+        Ok(to) => to,
+        Err(error) => return resources.iter().map(|_| Err(error.clone())).collect(),
+    };
+    let names = Vec::from_iter(resources.iter().map(Resource::name));
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let by_name = BTreeMap::from_iter(names.iter().copied().zip(resources));
+    let result = |(name, part): (String, P)| by_name.get(name.as_str()).copied().map(|resource| (name, read(part, resource)));
+    let make = |_, names: &[&str]| make(names.iter().map(|name| by_name[name]).collect());
+    cluster.ask_about(&to, &names, make, |answer| parts(answer).into_iter().filter_map(result).collect())
+}
+
+/// A missing topic is no reason to try again.
+fn check_topic(code: i16, resource: &Resource) -> Result<(), ClientError> {
+    match (code, resource) {
+        (3, Resource::Topic(topic)) => Err(ClientError::NoTopic { topic: topic.clone() }),
+        _ => Ok(()),
+    }
 }
 
 /// Resources in one request.
@@ -304,34 +343,41 @@ impl std::fmt::Display for Loss {
 
 /// Changes settings of a resource; `dry_run` only validates the change.
 pub fn alter(cluster: &mut Cluster, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), ClientError> {
-    send(cluster, resource, changes, &IncrementalAlterConfigsRequest::default().with_validate_only(dry_run)).map(drop)
+    only(alter_each(cluster, std::slice::from_ref(resource), changes, dry_run))
 }
 
-/// Validates a change, and asks what it would do. `None` from a broker that cannot tell, such as Kafka.
-pub fn preview(cluster: &mut Cluster, resource: &Resource, changes: &[Change]) -> Result<Option<Effect>, ClientError> {
+/// The same for distinct topics, or for one resource of any kind.
+pub fn alter_each(cluster: &mut Cluster, resources: &[Resource], changes: &[Change], dry_run: bool) -> Results<()> {
+    send(cluster, resources, changes, &IncrementalAlterConfigsRequest::default().with_validate_only(dry_run), |_, _| Ok(()))
+}
+
+/// Validates a change of such resources, and asks what it would do. `None` from a broker that cannot tell, such as Kafka.
+pub fn preview(cluster: &mut Cluster, resources: &[Resource], changes: &[Change]) -> Results<Option<Effect>> {
     let request = IncrementalAlterConfigsRequest::default().with_validate_only(true).with_unknown_tagged_field(EFFECT_TAG, Bytes::new());
-    let effect = send(cluster, resource, changes, &request)?.map(|json| serde_json::from_slice(&json)).transpose();
-    effect.map_err(|error| ClientError::Protocol { at: format!("settings of {resource}"), why: error.to_string() })
+    send(cluster, resources, changes, &request, |json, resource| {
+        let effect = json.map(|json| serde_json::from_slice(json)).transpose();
+        effect.map_err(|error| ClientError::Protocol { at: format!("settings of {resource}"), why: error.to_string() })
+    })
 }
 
-/// Returns the field [`EFFECT_TAG`] of the result.
-fn send(
+/// `read` gets the field [`EFFECT_TAG`] of each result.
+fn send<T>(
     cluster: &mut Cluster,
-    resource: &Resource,
+    resources: &[Resource],
     changes: &[Change],
     request: &IncrementalAlterConfigsRequest,
-) -> Result<Option<Bytes>, ClientError> {
-    let make = |_| request.clone().with_resources(vec![self::changes(resource, changes)]);
-    let to = match resource {
-        Resource::Broker(_) | Resource::BrokerLogger(_) => resource.to(cluster)?,
-        _ => To::Controller,
+    read: impl Fn(Option<&Bytes>, &Resource) -> Result<T, ClientError>,
+) -> Results<T> {
+    let receiver = |resource: &Resource, cluster: &mut Cluster| match resource {
+        Resource::Broker(_) | Resource::BrokerLogger(_) => resource.to(cluster),
+        _ => Ok(To::Controller),
     };
-    cluster.ask(&to, make, |answer| {
-        let Some(mut result) = answer.responses.into_iter().next() else { return Ok(None) };
-        if let (3, Resource::Topic(topic)) = (result.error_code, resource) {
-            return Err(ClientError::NoTopic { topic: topic.clone() });
-        }
+    let make = |some: Vec<&Resource>| request.clone().with_resources(some.iter().map(|one| self::changes(one, changes)).collect());
+    let parts =
+        |answer: IncrementalAlterConfigsResponse| answer.responses.into_iter().map(|one| (one.resource_name.to_string(), one)).collect();
+    ask_each(cluster, resources, receiver, make, parts, |result, resource| {
+        check_topic(result.error_code, resource)?;
         ClientError::check(result.error_code, result.error_message.as_deref(), || format!("cannot change settings of {resource}"))?;
-        Ok(result.unknown_tagged_fields.remove(&EFFECT_TAG))
+        read(result.unknown_tagged_fields.get(&EFFECT_TAG), resource)
     })
 }

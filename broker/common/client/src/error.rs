@@ -89,6 +89,25 @@ pub enum ClientError {
     Interrupted,
 }
 
+/// The failure of a request is that of each name in it.
+impl Clone for ClientError {
+    fn clone(&self) -> ClientError {
+        use ClientError::{Interrupted, Io, Kafka, Login, NoTopic, Protocol, Timeout, Tls, Unreachable, Unsupported};
+        match self {
+            Unreachable { tried } => Unreachable { tried: tried.clone() },
+            Io { at, error } => Io { at: at.clone(), error: io::Error::new(error.kind(), error.to_string()) },
+            Tls { at, why } => Tls { at: at.clone(), why: why.clone() },
+            Login { at, why } => Login { at: at.clone(), why: why.clone() },
+            Timeout { at, api, after } => Timeout { at: at.clone(), api: api.clone(), after: *after },
+            Unsupported { at, api, theirs, ours } => Unsupported { at: at.clone(), api: api.clone(), theirs: *theirs, ours: *ours },
+            Protocol { at, why } => Protocol { at: at.clone(), why: why.clone() },
+            Kafka { what, code, message } => Kafka { what: what.clone(), code: *code, message: message.clone() },
+            NoTopic { topic } => NoTopic { topic: topic.clone() },
+            Interrupted => Interrupted,
+        }
+    }
+}
+
 fn unsupported(api: &str, theirs: &Option<(i16, i16)>, ours: &(i16, i16)) -> String {
     match theirs {
         None => format!("this cluster does not support {api}"),

@@ -7,11 +7,12 @@ use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{
     FetchRequest, FetchResponse,
     fetch_request::{FetchPartition, FetchTopic},
+    fetch_response::PartitionData,
 };
 
 use super::backoff::Backoff;
 use super::cluster::Lane;
-use super::offsets::{EARLIEST, LATEST, by_topic};
+use super::offsets::{EARLIEST, LATEST, OffsetAt, by_topic};
 use super::records::{Fetched, WalkError, Want, aborted_of, walk};
 use super::{BATCH_BYTES_MAX, ClientError, Cluster, Partition, millis, named, topic_name};
 
@@ -181,6 +182,10 @@ impl Fetcher {
         each: &mut impl FnMut(&Fetched<'_>) -> Result<Want, E>,
     ) -> Result<bool, PollError<E>> {
         ClientError::check(answer.error_code, None, || "fetching".into())?;
+        let is_outside = |p: &&PartitionData| p.error_code == ErrorCode::OffsetOutOfRange.code();
+        let outside =
+            answer.responses.iter().flat_map(|t| t.partitions.iter().filter(is_outside).map(|p| (t.topic.to_string(), p.partition_index)));
+        let resets = self.resets(cluster, &Vec::from_iter(outside))?;
         for topic in answer.responses {
             for p in topic.partitions {
                 let partition = (topic.topic.to_string(), p.partition_index);
@@ -188,7 +193,8 @@ impl Fetcher {
                 match ErrorCode::from_code(p.error_code) {
                     ErrorCode::None => {}
                     ErrorCode::OffsetOutOfRange => {
-                        let offset = self.reset(cluster, &partition, position)?;
+                        let what = || format!("{}: offset {position}", named(&partition));
+                        let offset = resets.get(&partition).ok_or_else(|| ClientError::kafka(p.error_code, None, what()))?.offset;
                         self.positions.insert(partition, offset);
                         continue;
                     }
@@ -215,16 +221,12 @@ impl Fetcher {
         Ok(true)
     }
 
-    fn reset(&self, cluster: &mut Cluster, partition: &Partition, position: i64) -> Result<i64, ClientError> {
-        let time = match self.reading.out_of_range {
-            OutOfRange::Earliest => EARLIEST,
-            OutOfRange::Latest => LATEST,
-            OutOfRange::Fail => {
-                let what = format!("{}: offset {position}", named(partition));
-                return Err(ClientError::kafka(ErrorCode::OffsetOutOfRange.code(), None, what));
-            }
-        };
-        let found = cluster.offsets_at(std::slice::from_ref(partition), time, self.reading.committed)?;
-        Ok(found.get(partition).map_or(0, |at| at.offset))
+    /// Where to go on in partitions whose positions are not in their logs; nowhere if that is an error.
+    fn resets(&self, cluster: &mut Cluster, partitions: &[Partition]) -> Result<BTreeMap<Partition, OffsetAt>, ClientError> {
+        match self.reading.out_of_range {
+            OutOfRange::Earliest => cluster.offsets_at(partitions, EARLIEST, self.reading.committed),
+            OutOfRange::Latest => cluster.offsets_at(partitions, LATEST, self.reading.committed),
+            OutOfRange::Fail => Ok(BTreeMap::new()),
+        }
     }
 }

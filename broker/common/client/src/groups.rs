@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
 };
 
 use super::assign::read_assignment;
+use super::many::{Results, only};
 use super::partial::Partial;
 use super::{ClientError, Cluster, Partition, To, text};
 
@@ -158,11 +159,21 @@ impl Cluster {
 
     /// Deletes a group; returns the error code.
     pub fn delete_group(&mut self, group: &str) -> Result<ErrorCode, ClientError> {
-        let make = |_| DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-        self.ask(&To::Coordinator(group.to_string()), make, |answer| {
-            let code = answer.results.first().map_or(ErrorCode::None, |r| ErrorCode::from_code(r.error_code));
+        only(self.delete_groups(&[group]))
+    }
+
+    /// The same for distinct groups.
+    pub fn delete_groups(&mut self, groups: &[&str]) -> Results<ErrorCode> {
+        let result = |group: &str, code: ErrorCode| {
             if code.is_retriable() { Err(ClientError::kafka(code.code(), None, format!("group '{group}'"))) } else { Ok(code) }
-        })
+        };
+        self.ask_coordinators(
+            groups,
+            |groups| DeleteGroupsRequest::default().with_groups_names(ids(groups)),
+            |answer| {
+                answer.results.iter().map(|r| (r.group_id.to_string(), result(&r.group_id, ErrorCode::from_code(r.error_code)))).collect()
+            },
+        )
     }
 }
 

@@ -14,10 +14,11 @@
 //! | `local` | the operator socket |
 //! | `connection` | one socket: requests and responses |
 //! | `cluster` | all connections: routing and retries |
+//! | `many` | requests about many names, with a result for each |
 //! | `partial` | lists that do without the nodes that do not answer |
 //! | `metadata`, `offsets` | cluster metadata; log offsets and committed offsets |
 //! | `configs` | reading and changing the settings of topics, brokers and groups |
-//! | `partitioner`, `produce` | assigning records to partitions, sending batches to leaders |
+//! | `partitioner`, `produce`, `round` | assigning records to partitions; the order of batches; sending them to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
 //! | `batches`, `gaps` | fetching batches as they are stored, for copies; telling a gap from a slow leader |
 //! | `host`, `peek`, `poll` | a client inside a broker: its bound on memory, its small fetches, and those that wait |
@@ -51,6 +52,7 @@ mod kerberos;
 pub mod key_sample;
 pub mod local;
 mod login;
+pub mod many;
 pub mod member;
 pub mod metadata;
 pub mod offsets;
@@ -61,6 +63,7 @@ pub mod peek;
 pub mod poll;
 pub mod produce;
 pub mod records;
+mod round;
 pub mod sasl;
 pub mod schemas;
 pub mod security;

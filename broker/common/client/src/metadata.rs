@@ -1,6 +1,7 @@
 //! Cluster metadata: brokers, topics, partitions and their leaders.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
@@ -41,6 +42,14 @@ pub struct Topic {
     pub error: ErrorCode,
     /// Sorted by number.
     pub partitions: Vec<TopicPartition>,
+}
+
+impl Topic {
+    /// The leader of each partition, by its number; -1 for none.
+    pub fn leaders(&self) -> Arc<[i32]> {
+        // A response with gaps in the numbers must not lead to the leader of another partition.
+        (0..).zip(&self.partitions).map(|(index, p)| if p.index == index { p.leader } else { -1 }).collect()
+    }
 }
 
 /// A partition of a topic.
@@ -97,11 +106,21 @@ impl Cluster {
         self.nodes = metadata.brokers.iter().map(|b| (b.id, address::join(&b.host, b.port))).collect();
         self.controller = metadata.controller.filter(|c| self.nodes.contains_key(c));
         for topic in &metadata.topics {
-            for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
-                self.leaders.insert((topic.name.clone(), p.index), p.leader);
-            }
+            match topic.partitions.is_empty() {
+                true => self.leaders.remove(&topic.name),
+                false => self.leaders.insert(topic.name.clone(), topic.leaders()),
+            };
         }
         Ok(metadata)
+    }
+
+    /// The leaders of a topic as of its last metadata, unless the routes were forgotten since.
+    pub fn known_leaders(&self, topic: &str) -> Option<Arc<[i32]>> {
+        self.leaders.get(topic).cloned()
+    }
+
+    fn known_leader(&self, (topic, index): &Partition) -> Option<i32> {
+        self.leaders.get(topic)?.get(usize::try_from(*index).ok()?).copied().filter(|leader| *leader >= 0)
     }
 
     /// The topics with these names. A missing topic is an error, a topic without leaders is requested again. In a cluster with several
@@ -139,7 +158,7 @@ impl Cluster {
 
     /// Partitions by leader. A partition without a leader is a retriable error.
     pub fn by_leader(&mut self, partitions: &[Partition]) -> Result<BTreeMap<i32, Vec<Partition>>, ClientError> {
-        if partitions.iter().any(|p| !self.leaders.contains_key(p)) {
+        if partitions.iter().any(|p| self.known_leader(p).is_none()) {
             let mut names: Vec<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
             names.dedup();
             let metadata = self.metadata(Topics::Named(&names))?;
@@ -149,10 +168,10 @@ impl Cluster {
         }
         let mut by_node: BTreeMap<i32, Vec<Partition>> = BTreeMap::new();
         for p in partitions {
-            let leader = self.leaders.get(p).ok_or_else(|| {
+            let leader = self.known_leader(p).ok_or_else(|| {
                 ClientError::kafka(ErrorCode::LeaderNotAvailable.code(), None, format!("topic '{}' partition {}", p.0, p.1))
             })?;
-            by_node.entry(*leader).or_default().push(p.clone());
+            by_node.entry(leader).or_default().push(p.clone());
         }
         Ok(by_node)
     }

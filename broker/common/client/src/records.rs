@@ -32,6 +32,14 @@ pub struct Fetched<'a> {
     pub headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
 }
 
+impl Fetched<'_> {
+    /// The bytes of key, value and headers.
+    pub fn size_bytes(&self) -> usize {
+        let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        length(self.key) + length(self.value) + self.headers.iter().map(|(name, value)| name.len() + length(*value)).sum::<usize>()
+    }
+}
+
 /// Whether the receiver wants more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {

@@ -13,8 +13,12 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOf
 
 use super::flexible::Own;
 use super::groups::{Described, DescribedMember, ids, is_found};
+use super::many::{Results, only};
 use super::offsets::{Committed, by_topic};
 use super::{ClientError, Cluster, Partition, To, text, topic_name};
+
+/// What a coordinator says about each partition of a share group.
+type Progresses = Vec<(Partition, Result<ShareProgress, ClientError>)>;
 
 /// How far a share group is in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,35 +70,40 @@ impl Cluster {
 
     /// The partitions in which a share group has started.
     pub fn share_offsets(&mut self, group: &str) -> Result<BTreeMap<Partition, ShareProgress>, ClientError> {
-        self.retry(|cluster| {
-            let all = cluster.share_offsets_once(group)?.into_iter();
-            let started = all.filter(|(_, found)| !found.as_ref().is_ok_and(|at| at.start_offset < 0));
+        let started = |all: Progresses| {
+            let started = all.into_iter().filter(|(_, found)| !found.as_ref().is_ok_and(|at| at.start_offset < 0));
             started.map(|(partition, found)| Ok((partition, found?))).collect()
-        })
+        };
+        only(self.share_progresses(&[group], started))
     }
 
-    /// All partitions that a share group lists, for display.
-    pub fn share_standings(&mut self, group: &str) -> Result<BTreeMap<Partition, ShareStanding>, ClientError> {
+    /// All partitions that each of these distinct share groups lists, for display.
+    pub fn share_standings(&mut self, groups: &[&str]) -> Results<BTreeMap<Partition, ShareStanding>> {
         let standing = |found: Result<ShareProgress, ClientError>| match found {
             Ok(at) if at.start_offset >= 0 => ShareStanding::Started(at),
             Ok(_) => ShareStanding::NotStarted,
             Err(_) => ShareStanding::Unavailable,
         };
-        let found = self.retry(|cluster| cluster.share_offsets_once(group))?;
-        Ok(found.into_iter().map(|(partition, found)| (partition, standing(found))).collect())
+        self.share_progresses(groups, |all| Ok(all.into_iter().map(|(partition, found)| (partition, standing(found))).collect()))
     }
 
-    fn share_offsets_once(&mut self, group: &str) -> Result<Vec<(Partition, Result<ShareProgress, ClientError>)>, ClientError> {
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![AskedGroup { group_id: group.to_owned(), ..AskedGroup::default() }] };
-        let answer = self.call(&To::Coordinator(group.to_owned()), |_| Own(request))?.0.groups.pop().unwrap_or_default();
-        is_found(group, answer.error.code(), answer.message.as_deref())?;
-        let all = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p)));
-        let found = all.map(|(topic, p)| {
-            let what = || format!("offset of topic '{topic}' partition {} in group '{group}'", p.partition);
-            let progress = ShareProgress { start_offset: p.start_offset, lag: Some(p.lag).filter(|lag| *lag >= 0) };
-            ((topic.clone(), p.partition), ClientError::check(p.error.code(), p.message.as_deref(), what).map(|()| progress))
-        });
-        Ok(found.collect())
+    /// A group is asked about again if `read` returns a retriable error.
+    fn share_progresses<T>(&mut self, groups: &[&str], read: impl Fn(Progresses) -> Result<T, ClientError>) -> Results<T> {
+        let asked = |group: &&str| AskedGroup { group_id: (*group).to_owned(), ..AskedGroup::default() };
+        let make = |groups: &[&str]| Own(DescribeShareGroupOffsetsRequest { groups: groups.iter().map(asked).collect() });
+        self.ask_coordinators(groups, make, |answer| {
+            let results = answer.0.groups.into_iter().map(|found| {
+                let group = found.group_id;
+                let all = found.topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p))).map(|(topic, p)| {
+                    let what = || format!("offset of topic '{topic}' partition {} in group '{group}'", p.partition);
+                    let progress = ShareProgress { start_offset: p.start_offset, lag: Some(p.lag).filter(|lag| *lag >= 0) };
+                    ((topic.clone(), p.partition), ClientError::check(p.error.code(), p.message.as_deref(), what).map(|()| progress))
+                });
+                let result = is_found(&group, found.error.code(), found.message.as_deref()).and_then(|_| read(all.collect()));
+                (group, result)
+            });
+            results.collect()
+        })
     }
 
     /// Where a group goes on: the start offsets of a share group, or else the committed offsets.

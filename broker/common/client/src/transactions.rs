@@ -202,13 +202,19 @@ impl Cluster {
     }
 
     /// Aborts what a transactional id has open, by starting as its new instance. The running instance is fenced.
-    pub fn fence(&mut self, id: &str) -> Result<(), ClientError> {
+    pub fn fence(&mut self, listed: &Transaction) -> Result<(), ClientError> {
+        let (id, mut known) = (listed.id.as_str(), Some(listed.clone()));
         self.retry(|cluster| {
             let what = || format!("transactional id '{id}'");
-            let found = cluster.transactions_once(|other, _| other == id)?.pop();
+            let found = match known.take() {
+                None => cluster.transactions_once(|other, _| other == id)?.pop(),
+                known => known,
+            };
             let found = found.ok_or_else(|| ClientError::kafka(ErrorCode::CoordinatorNotAvailable.code(), None, what()))?;
             let request = InitProducerIdRequest::default().with_transactional_id(Some(TransactionalId(text(id))));
             let answer = cluster.call(&To::Node(found.coordinator), |_| request.with_transaction_timeout_ms(found.timeout_ms))?;
+            // The abort is under way. After any other error the coordinator may have changed.
+            known = Some(found).filter(|_| answer.error_code == ErrorCode::ConcurrentTransactions.code());
             ClientError::check(answer.error_code, None, what)
         })
     }

@@ -133,6 +133,38 @@ fn a_lookup_by_id_needs_no_request_and_follows_rights_users_and_deletions_at_onc
 }
 
 #[test]
+fn records_need_no_metadata_each_and_follow_topics_and_rights_at_once() {
+    let (node, caller) = start(&[SECURED, &["auto.create.topics.enable=false"]].concat());
+    node.run("topic create t -p 1", "");
+    let ann = user(&node, &caller, "ann", "--allow all --topic t").in_format("json");
+    let post = |partition: i32| ann.post("/topics/t", json!({ "records": [{ "value": 1, "partition": partition }] }));
+    let read = |partition: i32| ann.get(&format!("/topics/t/partitions/{partition}/records?offset=0"));
+    let lookups = || {
+        let metrics = node.broker.http("GET /metrics HTTP/1.1").1;
+        let lines = metrics.lines().filter(|line| line.starts_with("coreline_requests_total") && line.contains("\"Metadata\""));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
+    };
+    let (before, began) = (lookups(), std::time::Instant::now());
+    (0..30).for_each(|_| drop((post(0).ok(), read(0).ok())));
+    // A client asks again once a second, and after the change that its producer id causes.
+    assert!((1..=6 + 2 * began.elapsed().as_secs()).contains(&(lookups() - before)), "{} requests", lookups() - before);
+
+    node.run("topic add-partitions t --to 3", "");
+    assert_eq!(post(2).ok()["offsets"][0]["offset"], 0);
+    node.run("topic delete t", "");
+    read(0).fails(40401, "");
+    node.run("topic create t -p 2", "");
+    assert_eq!(post(0).ok()["offsets"][0]["offset"], 0);
+    node.run("topic delete t", "");
+    node.run("topic create t -p 1", "");
+    post(1).fails(40402, "has 1");
+    assert_eq!(read(0).ok()["end_offset"], 0);
+    node.run("acl add ann --deny all --topic t", "");
+    // Not even the number of partitions is told.
+    post(5).fails(40301, "");
+}
+
+#[test]
 fn a_token_logs_in_over_https() {
     needs!("openssl", "curl");
     let (authority, signer) = (Authority::new("ca"), Signer::ec("one"));

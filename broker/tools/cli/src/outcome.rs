@@ -1,13 +1,18 @@
 //! `Outcome`: the result of each item that a command changes, also if the command ends early.
 
+use std::collections::BTreeSet;
+
 use coreline_wire::ErrorCode;
 use serde::Serialize;
 
 use crate::client::ClientError;
+use crate::client::many::{Results, only};
 use crate::failure::{Failure, advice};
 use crate::out::{Out, Row, harmless, quoted};
 use crate::remote::Session;
 
+/// Names in one request. If the command ends early, the outcome of so many may be unknown.
+pub(crate) const AT_ONCE: usize = 100;
 /// Status of items that were not tried.
 const NOT_DONE: &str = "not done";
 
@@ -112,42 +117,68 @@ pub(crate) fn report(out: &mut Out, noun: &str, outcomes: &[Outcome]) -> Result<
     Err(Failure::Reported)
 }
 
-/// Changes one item after the other and reports on all of them. Ctrl-C and a cluster that does not respond end the command early; the
-/// report then shows what was done.
+/// As [`in_steps`], where a request can change only one item.
 pub(crate) fn each<T: AsRef<str>>(
     session: &mut Session,
     noun: &str,
     names: &[T],
     mut change: impl FnMut(&mut Session, &str) -> Result<Outcome, ClientError>,
 ) -> Result<(), Failure> {
-    if let [only] = names {
-        let outcome = change(session, only.as_ref())?;
+    in_steps(session, noun, names, 1, |session, names| names.iter().map(|name| change(session, name)).collect())
+}
+
+/// Changes up to `at_once` distinct items in each step, and reports on all of them. Ctrl-C and a cluster that does not respond end the
+/// command early; the report then shows what was done.
+pub(crate) fn in_steps<T: AsRef<str>>(
+    session: &mut Session,
+    noun: &str,
+    names: &[T],
+    at_once: usize,
+    mut change: impl FnMut(&mut Session, &[&str]) -> Results<Outcome>,
+) -> Result<(), Failure> {
+    let names = Vec::from_iter(names.iter().map(AsRef::as_ref));
+    if names.len() == 1 {
+        let outcome = only(change(session, &names))?;
         return report(&mut session.out, noun, &[outcome]);
     }
     session.catch_interrupts()?;
     let mut outcomes = Vec::with_capacity(names.len());
-    let (mut ended, mut interrupted) = (false, false);
-    for name in names.iter().map(AsRef::as_ref) {
+    let (mut rest, mut ended, mut interrupted) = (&names[..], false, false);
+    while !rest.is_empty() && !ended {
         // Ctrl-C between two requests interrupts no wait.
-        if !ended && session.stop.is_raised() {
-            (ended, interrupted) = (true, true);
+        if session.stop.is_raised() {
+            interrupted = true;
+            break;
         }
-        outcomes.push(match ended {
-            true => Outcome::done(name, NOT_DONE),
-            false => match change(session, name) {
-                Ok(outcome) => outcome,
-                Err(error) => {
-                    ended = !matches!(error, ClientError::Kafka { .. } | ClientError::NoTopic { .. });
-                    interrupted = matches!(error, ClientError::Interrupted);
-                    let status = if ended { "unknown" } else { "failed" };
-                    let why = Failure::from(error).sentence().unwrap_or_default().to_string();
-                    Outcome { message: Some(why), ..Outcome::done(name, status) }
-                }
-            },
-        });
+        // Brokers refuse a name that a request has twice.
+        let mut seen = BTreeSet::new();
+        let step;
+        (step, rest) = rest.split_at(rest.iter().take(at_once).take_while(|name| seen.insert(**name)).count());
+        for (name, result) in step.iter().zip(change(session, step)) {
+            outcomes.push(result.unwrap_or_else(|error| {
+                let is_unknown = !matches!(error, ClientError::Kafka { .. } | ClientError::NoTopic { .. });
+                ended |= is_unknown;
+                interrupted |= matches!(error, ClientError::Interrupted);
+                let why = Failure::from(error).sentence().unwrap_or_default().to_string();
+                Outcome { message: Some(why), ..Outcome::done(name, if is_unknown { "unknown" } else { "failed" }) }
+            }));
+        }
     }
+    outcomes.extend(rest.iter().map(|name| Outcome::done(name, NOT_DONE)));
     let reported = report(&mut session.out, noun, &outcomes);
     if interrupted { Err(session.interrupted("interrupted".into())) } else { reported }
+}
+
+/// Takes a further step with those items whose earlier result calls for it. The others get `None`.
+pub(crate) fn further<I: Clone, E, T>(
+    items: &[I],
+    earlier: &[E],
+    is_wanted: impl Fn(&E) -> bool,
+    step: impl FnOnce(&[I]) -> Vec<T>,
+) -> Vec<Option<T>> {
+    let wanted = Vec::from_iter(items.iter().zip(earlier).filter(|(_, result)| is_wanted(result)).map(|(item, _)| item.clone()));
+    let mut results = if wanted.is_empty() { Vec::new() } else { step(&wanted) }.into_iter();
+    earlier.iter().map(|result| is_wanted(result).then(|| results.next()).flatten()).collect()
 }
 
 /// For a command that sets one value and prints it: says whether it was another before.

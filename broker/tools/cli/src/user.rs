@@ -7,7 +7,7 @@ use coreline_auth::scram::{self, WHOLE_USER_TAG};
 use coreline_reports::user::{MECHANISMS, UserRow, describe};
 use coreline_text::figures::count;
 use coreline_wire::ErrorCode;
-use coreline_wire::acl::Permission;
+use coreline_wire::acl::{AclIndex, Permission};
 use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 
@@ -87,9 +87,7 @@ pub(crate) fn run(args: &Invocation<UserCommand, LocalRemote>) -> Result<(), Fai
     let mut session = args.remote.remote().open()?;
     let outcome = match &args.command {
         UserCommand::List => return session.out.rows(&describe(&mut session.cluster, None)?),
-        UserCommand::Delete { users, keep_acls } => {
-            return outcome::each(&mut session, "user", users, |session, user| delete(session, user, *keep_acls));
-        }
+        UserCommand::Delete { users, keep_acls } => return delete_all(&mut session, users, *keep_acls),
         UserCommand::Create { new, if_not_exists } => create(&mut session.cluster, new, *if_not_exists)?,
         UserCommand::Password { new, .. } if describe(&mut session.cluster, Some(&new.user))?.is_empty() => {
             return Err(Failure::Failed(format!("user '{}' does not exist; create it with `coreline user create`", new.user)));
@@ -110,7 +108,7 @@ fn create(cluster: &mut Cluster, new: &NewPassword, if_not_exists: bool) -> Resu
     let status = match describe(cluster, Some(user))?.is_empty() {
         true => {
             set_password(cluster, new, false)?;
-            if let rules @ 1.. = if new.admin { 0 } else { allowances(cluster, user) } {
+            if let rules @ 1.. = if new.admin { 0 } else { allowances(&rights::describe(cluster).unwrap_or_default(), user) } {
                 let user = harmless(&quoted(user));
                 note!("{user} has the permissions of {} that existed before; `coreline acl list {user}` shows them", count(rules, "ACL"));
             }
@@ -184,20 +182,37 @@ fn replace(cluster: &mut Cluster, request: AlterUserScramCredentialsRequest) -> 
     }
 }
 
-/// The number of rules that allow this user something; 0 also if they cannot be listed.
-fn allowances(cluster: &mut Cluster, user: &str) -> usize {
+/// The number of rules that allow this user something.
+fn allowances(acls: &AclIndex, user: &str) -> usize {
     let principal = format!("User:{user}");
-    let acls = rights::describe(cluster).unwrap_or_default();
     acls.iter().filter(|acl| acl.principal == principal && acl.permission == Permission::Allow).count()
 }
 
-fn delete(session: &mut Session, user: &str, keep_acls: bool) -> Result<Outcome, ClientError> {
-    let cluster = &mut session.cluster;
+/// A request removes only one user as a whole, but users and ACLs are listed once.
+fn delete_all(session: &mut Session, users: &[String], keep_acls: bool) -> Result<(), Failure> {
+    let mut known = describe(&mut session.cluster, users.first().filter(|_| users.len() == 1).map(String::as_str))?;
+    let mut gone = Vec::new();
+    let reported = outcome::each(session, "user", users, |session, user| {
+        let row = known.iter().position(|row| row.name == user).map(|at| known.swap_remove(at));
+        let outcome = delete(&mut session.cluster, user, row, keep_acls)?;
+        gone.extend(outcome.message.is_none().then(|| user.to_owned()));
+        Ok(outcome)
+    });
+    if !keep_acls && !gone.is_empty() && !session.stop.is_raised() {
+        let acls = rights::describe(&mut session.cluster).unwrap_or_default();
+        for user in gone.iter().filter(|user| allowances(&acls, user) > 0).map(|user| harmless(&quoted(user))) {
+            note!("a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
+        }
+    }
+    reported
+}
+
+fn delete(cluster: &mut Cluster, user: &str, known: Option<UserRow>, keep_acls: bool) -> Result<Outcome, ClientError> {
     if cluster.own_user() == Some(user) {
         let why = "you are logged in as this user; delete it as another one, or with --local";
         return Ok(Outcome { message: Some(why.into()), ..Outcome::done(user, "failed") });
     }
-    let Some(known) = describe(cluster, Some(user))?.pop() else {
+    let Some(known) = known else {
         return Ok(Outcome::failed(user, ErrorCode::ResourceNotFound.code(), Some("there is no such user")));
     };
     let deletion = |code| ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(code);
@@ -209,10 +224,6 @@ fn delete(session: &mut Session, user: &str, keep_acls: bool) -> Result<Outcome,
             Ok(()) | Err(ClientError::Kafka { code: ErrorCode::ResourceNotFound, .. }) => {}
             Err(error) => return Err(error),
         }
-    }
-    if !keep_acls && allowances(cluster, user) > 0 {
-        let user = harmless(&quoted(user));
-        note!("a new user {user} would get the ACLs of the old one; `coreline acl remove {user} --all` removes them");
     }
     Ok(Outcome::done(user, "deleted"))
 }

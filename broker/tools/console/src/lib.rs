@@ -88,7 +88,7 @@ pub trait Process: Send + Sync {
     fn run(&self, command: Command<'_>) -> Ran;
     /// The broker's time of day in milliseconds since 1970, which is right also if the host's clock is not.
     fn now_ms(&self) -> i64;
-    /// A number that grows whenever the broker may have stopped accepting a login.
+    /// A number that grows whenever the broker's metadata or settings change: its topics, or whether it accepts a login.
     fn changes(&self) -> u64;
     /// The broker's answer to this user's query by id or GUID, if that is a schema and needs no request. Does not block.
     fn known_schema(&self, user: &str, query: Query) -> Option<SubjectVersion>;

@@ -3,9 +3,10 @@
 use clap::Args;
 
 use super::rows::{self, Change, ConfigRow, Effect, Resource};
+use crate::client::many::Results;
 use crate::client::{ClientError, Cluster};
 use crate::out::harmless;
-use crate::outcome::{Deletion, Difference, Outcome};
+use crate::outcome::{Deletion, Difference, Outcome, further};
 
 /// How far a change of settings may go.
 #[derive(Args, Clone, Copy, Debug)]
@@ -18,13 +19,33 @@ pub struct Consent {
     execute: bool,
 }
 
-/// Changes settings in a running cluster.
-pub(crate) fn in_cluster(cluster: &mut Cluster, resource: &Resource, changes: &[Change], consent: Consent) -> Result<Outcome, ClientError> {
-    let effect = rows::preview(cluster, resource, changes)?;
-    let present = match rows::describe(cluster, resource, None) {
+/// Changes settings in a running cluster: of distinct topics, or of one resource of any kind.
+pub(crate) fn in_cluster(cluster: &mut Cluster, resources: &[Resource], changes: &[Change], consent: Consent) -> Results<Outcome> {
+    let effects = rows::preview(cluster, resources, changes);
+    let present = further(resources, &effects, Result::is_ok, |valid| rows::describe_each(cluster, valid, None));
+    let decided = Vec::from_iter(
+        resources
+            .iter()
+            .zip(effects)
+            .zip(present)
+            .map(|((resource, effect), present)| decide(resource, changes, consent, effect?, present.transpose())),
+    );
+    let applied = further(resources, &decided, |one| matches!(one, Ok((_, true))), |due| rows::alter_each(cluster, due, changes, false));
+    decided.into_iter().zip(applied).map(|(decided, applied)| applied.transpose().and(decided).map(|(outcome, _)| outcome)).collect()
+}
+
+/// The outcome of a valid change, and whether the change has to be applied for that.
+fn decide(
+    resource: &Resource,
+    changes: &[Change],
+    consent: Consent,
+    effect: Option<Effect>,
+    present: Result<Option<Vec<ConfigRow>>, ClientError>,
+) -> Result<(Outcome, bool), ClientError> {
+    let present = match present {
         // An ACL may allow the change and deny the look.
         Err(ClientError::Kafka { .. }) => None,
-        rows => Some(rows?),
+        rows => rows?,
     };
     // Brokers accept the removal of settings that do not exist, so a mistyped name would appear to work.
     let is_listed = |name: &String| present.as_ref().is_none_or(|rows| rows.iter().any(|row| row.name == *name));
@@ -40,17 +61,11 @@ pub(crate) fn in_cluster(cluster: &mut Cluster, resource: &Resource, changes: &[
         note!("this broker cannot tell whether the change deletes records");
     }
     // Also without a difference: setting the path of a certificate anew reloads it.
-    conclude(resource, differences, &effect.unwrap_or_default(), consent, || rows::alter(cluster, resource, changes, false))
+    Ok(conclude(resource, differences, &effect.unwrap_or_default(), consent))
 }
 
-/// Calls `apply` if the user's consent covers the effect.
-pub(super) fn conclude<E>(
-    resource: &Resource,
-    differences: Vec<Difference>,
-    effect: &Effect,
-    consent: Consent,
-    apply: impl FnOnce() -> Result<(), E>,
-) -> Result<Outcome, E> {
+/// The outcome of a change, and whether to apply it: only if the user's consent covers the effect.
+pub(super) fn conclude(resource: &Resource, differences: Vec<Difference>, effect: &Effect, consent: Consent) -> (Outcome, bool) {
     let name = resource.kind_and_name().1;
     let deletes = (effect.topics > 0).then_some(Deletion { records: effect.records, unknown_partitions: effect.unknown_partitions });
     for loss in &effect.losses {
@@ -63,11 +78,9 @@ pub(super) fn conclude<E>(
         note!("to apply it, add --execute");
     } else if deletes.is_some() && !consent.execute {
         let message = Some("nothing was changed, because deleted records cannot be brought back; add --execute to go on".to_owned());
-        return Ok(Outcome { message, changes: differences, deletes, ..Outcome::done(&name, "failed") });
-    } else if !consent.dry_run {
-        apply()?;
+        return (Outcome { message, changes: differences, deletes, ..Outcome::done(&name, "failed") }, false);
     }
-    Ok(Outcome { deletes, ..Outcome::of_changes(&name, differences, consent.dry_run) })
+    (Outcome { deletes, ..Outcome::of_changes(&name, differences, consent.dry_run) }, !consent.dry_run)
 }
 
 /// What these changes alter of the settings that the resource has itself. Without `present`, all of them count.

@@ -9,6 +9,7 @@ use super::change::{self, Consent};
 use super::overview;
 use super::rows::{self, Change, ConfigRow, Effect, Resource};
 use super::units;
+use crate::client::many::only;
 use crate::failure::Failure;
 use crate::out::Out;
 use crate::outcome::report;
@@ -233,11 +234,13 @@ fn alter(remote: &Remote, target: &Target, changes: &[Change], consent: Consent,
             let effect = settings.alter(dir, &resource, changes, true)?;
             let differences = change::differences(&resource, Some(&settings.describe(dir, &resource)?), changes);
             let apply = || settings.alter(dir, &resource, changes, false).map(drop);
-            (change::conclude(&resource, differences, &effect, consent, apply)?, remote.out())
+            let (outcome, applies) = change::conclude(&resource, differences, &effect, consent);
+            applies.then(apply).transpose()?;
+            (outcome, remote.out())
         }
         None => {
             let mut session = remote.open()?;
-            (change::in_cluster(&mut session.cluster, &resource, changes, consent)?, session.out)
+            (only(change::in_cluster(&mut session.cluster, std::slice::from_ref(&resource), changes, consent))?, session.out)
         }
     };
     report(&mut out, "config", &[outcome])

@@ -72,7 +72,8 @@ fn of_kind(session: &mut Session, kind: Kind, missing: &mut Vec<LeftOut>) -> Res
                 return Ok(Vec::new());
             }
             let make = if kind == Kind::Group { Resource::Group } else { Resource::ClientMetrics };
-            rows::names(cluster, make(String::new()).kind())?.into_iter().map(make).collect()
+            let names = rows::names(cluster, make(String::new()).kind())?;
+            return Ok(rows::of_all(cluster, make, &names)?.into_iter().map(|(name, configs)| (make(name), configs)).collect());
         }
     };
     let mut found = Vec::with_capacity(resources.len());

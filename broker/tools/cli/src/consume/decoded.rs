@@ -76,9 +76,18 @@ pub(super) struct Decoding {
 }
 
 impl Decoding {
-    pub(super) fn read(&mut self, record: &Fetched<'_>) -> Readings {
-        let readings = self.decoder.one(record);
-        for (part, reading) in Part::ALL.into_iter().zip(&readings) {
+    pub(super) fn needs_parser(&self, record: &Fetched<'_>) -> bool {
+        self.decoder.needs_parser(record)
+    }
+
+    pub(super) fn read(&mut self, records: &[Fetched<'_>]) -> Vec<Readings> {
+        let all = self.decoder.all(records);
+        records.iter().zip(&all).for_each(|(record, readings)| self.remark(record, readings));
+        all
+    }
+
+    fn remark(&mut self, record: &Fetched<'_>, readings: &Readings) {
+        for (part, reading) in Part::ALL.into_iter().zip(readings) {
             let name = part.name();
             let said = match reading {
                 Reading::Failed { why, .. } => format!("the {name} is not decoded: {why}"),
@@ -102,7 +111,6 @@ impl Decoding {
             }
         }
         self.undecoded += usize::from(readings.iter().any(|reading| matches!(reading, Reading::Failed { .. } | Reading::Unknown)));
-        readings
     }
 
     pub(super) fn finish(&self) {

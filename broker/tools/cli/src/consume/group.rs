@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use crate::client::fetch::{Fetcher, OutOfRange, Reading};
 use crate::client::member::{Member, Membership, Standing};
 use crate::client::offsets::Committed;
-use crate::client::records::Want;
 use crate::client::{ClientError, Partition};
 use crate::client_config::{ClientConfig, Key};
 use crate::consume::{End, Plan, Printer};
@@ -103,11 +102,7 @@ fn read(
         {
             return Ok(End::Reached);
         }
-        let out = &mut session.out;
-        let polled =
-            share.fetcher.poll(&mut session.cluster, |record| Ok(if printer.print(out, record)? { Want::More } else { Want::Enough }));
-        session.out.flush()?;
-        match polled {
+        match printer.poll(session, &mut share.fetcher, |_| true) {
             Ok(true) => {}
             Ok(false) => return Ok(End::Reached),
             Err(error) => return End::of(error),

@@ -11,11 +11,11 @@ use clap::{Args, ValueEnum};
 
 use self::decoded::{DecodeArgs, Decoding};
 use crate::client::ClientError;
-use crate::client::fetch::PollError;
+use crate::client::fetch::{Fetcher, PollError};
 use crate::client::metadata::Topics;
-use crate::client::records::Fetched;
+use crate::client::records::{Fetched, Want};
 use crate::client_config::{ClientConfig, Key};
-use crate::decode::Part;
+use crate::decode::{Part, Readings, Waiting};
 use crate::failure::Failure;
 use crate::out::Out;
 use crate::pattern::Pattern;
@@ -26,6 +26,8 @@ use crate::template::{self, Coding, Field, Form, Piece};
 use crate::topic::show::{count, no_topic_fits};
 use crate::{console_property, now_ms, partition_list, record_json};
 
+/// Records, and their bytes, that wait to be decoded together.
+const DECODED_AT_ONCE: (usize, usize) = (256, 256 << 10);
 /// Longest wait of a fetch for new records.
 const WAIT: Duration = Duration::from_millis(500);
 
@@ -216,7 +218,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         _ => None,
     };
     let decoding = rules.map(|rules| args.decode.start(rules, &session.cluster, &config)).transpose()?;
-    let mut printer = Printer { writer, decoding, count: 0, limit: plan.limit, line: Vec::new() };
+    let mut printer = Printer { writer, decoding, waiting: Waiting::default(), count: 0, written: 0, limit: plan.limit, line: Vec::new() };
     let result = match group.zip(membership.as_ref()) {
         Some((group, _)) if args.share => share::run(&mut session, group, &plan, &mut printer),
         Some((_, terms)) => group::run(&mut session, terms, &plan, &mut printer),
@@ -279,26 +281,71 @@ pub(crate) struct Printer {
     /// `None` for JSON.
     writer: Option<Writer>,
     decoding: Option<Decoding>,
+    waiting: Waiting,
+    /// With those that wait.
     pub(crate) count: u64,
+    written: u64,
     limit: Option<u64>,
     line: Vec<u8>,
 }
 
 impl Printer {
-    /// Prints a record; false if it was the last one.
-    pub(crate) fn print(&mut self, out: &mut Out, record: &Fetched<'_>) -> Result<bool, Failure> {
+    /// Fetches once, and prints the records until one is not `is_wanted`. False once no more are wanted.
+    fn poll(
+        &mut self,
+        session: &mut Session,
+        fetcher: &mut Fetcher,
+        mut is_wanted: impl FnMut(&Fetched<'_>) -> bool,
+    ) -> Result<bool, PollError<Failure>> {
+        let before = self.decoding.as_ref().map(|_| fetcher.positions().clone());
+        let polled = fetcher.poll(&mut session.cluster, |record| match is_wanted(record) {
+            true => Ok(if self.print(&mut session.out, record)? { Want::More } else { Want::Enough }),
+            false => Ok(Want::NotThis),
+        });
+        let polled = self.print_waiting(&mut session.out).map_err(PollError::Each).and(polled);
+        // The fetcher has passed records that waited and are not printed. A group must not commit those.
+        if let (Err(PollError::Each(_)), Some(before)) = (&polled, before) {
+            fetcher.assign(before);
+        }
+        session.out.flush().map_err(PollError::Each).and(polled)
+    }
+
+    /// Prints a record, or keeps it for [`Printer::print_waiting`]; false if it was the last one.
+    fn print(&mut self, out: &mut Out, record: &Fetched<'_>) -> Result<bool, Failure> {
         self.count += 1;
+        if !self.waiting.suits(record) || self.waiting.has_reached(DECODED_AT_ONCE) {
+            self.print_waiting(out)?;
+        }
+        if !self.waiting.is_empty() || self.decoding.as_ref().is_some_and(|decoding| decoding.needs_parser(record)) {
+            self.waiting.add(record);
+        } else {
+            self.write_all(out, std::slice::from_ref(record))?;
+        }
+        Ok(self.limit.is_none_or(|limit| self.count < limit))
+    }
+
+    fn print_waiting(&mut self, out: &mut Out) -> Result<(), Failure> {
+        let waiting = std::mem::take(&mut self.waiting);
+        self.write_all(out, &waiting.fetched())
+    }
+
+    fn write_all(&mut self, out: &mut Out, records: &[Fetched<'_>]) -> Result<(), Failure> {
+        let mut readings = self.decoding.as_mut().map(|decoding| decoding.read(records)).unwrap_or_default().into_iter();
+        records.iter().try_for_each(|record| self.write(out, record, readings.next()))
+    }
+
+    fn write(&mut self, out: &mut Out, record: &Fetched<'_>, readings: Option<Readings>) -> Result<(), Failure> {
+        self.written += 1;
         self.line.clear();
-        match (&self.writer, self.decoding.as_mut().map(|decoding| decoding.read(record))) {
+        match (&self.writer, readings) {
             (None, None) => record_json::write(record, &mut self.line).map_err(Failure::Failed)?,
             (None, Some(readings)) => record_json::write_decoded(record, &readings, &mut self.line).map_err(Failure::Failed)?,
-            (Some(writer), None) => writer.write(record, self.count, &mut self.line),
+            (Some(writer), None) => writer.write(record, self.written, &mut self.line),
             (Some(writer), Some(readings)) => {
                 let [key, value] = Part::ALL.map(|part| readings[part as usize].text().map(str::as_bytes).or(part.of(record)));
-                writer.write(&Fetched { key, value, ..record.clone() }, self.count, &mut self.line);
+                writer.write(&Fetched { key, value, ..record.clone() }, self.written, &mut self.line);
             }
         }
-        out.bytes(&self.line)?;
-        Ok(self.limit.is_none_or(|limit| self.count < limit))
+        out.bytes(&self.line)
     }
 }

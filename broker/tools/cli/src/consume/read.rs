@@ -7,7 +7,6 @@ use coreline_reports::meter::Progress;
 
 use crate::client::Partition;
 use crate::client::fetch::{Fetcher, OutOfRange, Reading};
-use crate::client::records::Want;
 use crate::consume::{End, Plan, Printer};
 use crate::failure::Failure;
 use crate::range::{Point, bounds, resolve};
@@ -48,9 +47,8 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
         if session.stop.is_raised() {
             return Ok(End::Stopped);
         }
-        let out = &mut session.out;
         let mut last_partition: Option<(Partition, i64)> = None;
-        let polled = fetcher.poll(&mut session.cluster, |record| {
+        let polled = printer.poll(session, &mut fetcher, |record| {
             let end = match &last_partition {
                 Some((p, end)) if p.1 == record.partition && p.0 == record.topic => *end,
                 _ => {
@@ -60,12 +58,8 @@ pub(crate) fn run(session: &mut Session, plan: &Plan, printer: &mut Printer) -> 
                     end
                 }
             };
-            if record.offset >= end {
-                return Ok(Want::NotThis);
-            }
-            Ok(if printer.print(out, record)? { Want::More } else { Want::Enough })
+            record.offset < end
         });
-        session.out.flush()?;
         match polled {
             Ok(true) => {}
             Ok(false) => return Ok(End::Reached),

@@ -52,7 +52,7 @@ fn read(
         let (before, wanted) = (printer.count, plan.limit.map_or(RECORDS_MAX, |limit| (limit - printer.count).min(RECORDS_MAX)));
         let mut delivery = member.fetch(&mut session.cluster, wanted as i32, plan.wait)?;
         let wants_more = delivery.read(|record| printer.print(&mut session.out, record))?;
-        session.out.flush().map_err(PollError::Each)?;
+        printer.print_waiting(&mut session.out).and_then(|()| session.out.flush()).map_err(PollError::Each)?;
         let is_passing =
             |error: &ClientError| error.is_retriable() || matches!(error, ClientError::Kafka { code: ErrorCode::InvalidRecordState, .. });
         match member.acknowledge(&mut session.cluster, delivery) {

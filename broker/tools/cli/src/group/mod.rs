@@ -14,7 +14,7 @@ use self::reset::Target;
 use crate::client::Partition;
 use crate::failure::Failure;
 use crate::offsets::file;
-use crate::outcome::{Outcome, each, report};
+use crate::outcome::{AT_ONCE, Outcome, in_steps, report};
 use crate::pattern::Pattern;
 use crate::range::point;
 use crate::remote::{Invocation, Session};
@@ -199,11 +199,12 @@ fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Pattern]) -> Res
             return Ok(());
         }
     }
-    each(session, "group", &names, |session, group| {
-        Ok(match session.cluster.delete_group(group)? {
-            ErrorCode::None => Outcome::done(group, "deleted"),
-            ErrorCode::GroupIdNotFound if args.if_exists => Outcome::done(group, "does not exist"),
-            code => Outcome::failed(group, code.code(), None),
-        })
+    let outcome = |group: &str, code| match code {
+        ErrorCode::None => Outcome::done(group, "deleted"),
+        ErrorCode::GroupIdNotFound if args.if_exists => Outcome::done(group, "does not exist"),
+        code => Outcome::failed(group, code.code(), None),
+    };
+    in_steps(session, "group", &names, AT_ONCE, |session, groups| {
+        groups.iter().zip(session.cluster.delete_groups(groups)).map(|(group, code)| Ok(outcome(group, code?))).collect()
     })
 }

@@ -135,10 +135,9 @@ fn chosen(
         return Ok(committed.keys().filter(|p| known.is_led(p)).cloned().collect());
     }
     let mut all = Vec::new();
-    for spec in &args.topics {
-        let (topic, only) = selection(spec)?;
-        let topics = session.cluster.topics(&[topic], false)?;
-        all.extend(crate::choose_partitions(&topics, only.as_deref())?);
+    let (names, selected): (Vec<_>, Vec<_>) = args.topics.iter().map(|spec| selection(spec)).collect::<Result<_, _>>()?;
+    for (topic, only) in session.cluster.topics(&names, false)?.into_iter().zip(selected) {
+        all.extend(crate::choose_partitions(&[topic], only.as_deref())?);
     }
     all.sort();
     all.dedup();

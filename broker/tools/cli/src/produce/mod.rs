@@ -3,9 +3,12 @@
 mod encoded;
 mod placement;
 mod send;
+mod source;
 
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -15,6 +18,7 @@ use coreline_wire::record::Compression;
 
 use self::encoded::EncodeArgs;
 use self::send::{Base, Sender, Target};
+use self::source::Source;
 use crate::client::partitioner::Spread;
 use crate::client::produce::{NewRecord, Producing};
 use crate::client_config::{ClientConfig, Key};
@@ -29,8 +33,12 @@ use crate::{key_value, now_ms};
 
 /// Records that are buffered between reading and sending.
 const READ_AHEAD: usize = 4096;
-/// How long a record waits for others to join its batch.
+/// Records that are taken from that buffer, and encoded, together.
+const TAKEN_AT_ONCE: usize = 1024;
+/// How long a record waits for others to join its batch, unless more input is waiting.
 const LINGER: Duration = Duration::from_millis(5);
+/// How much longer it may wait while that is so.
+const OVERDUE_MAX: Duration = Duration::from_secs(1);
 /// Number of collected records at which they are sent, whatever their size.
 const RECORDS_PER_FLUSH: usize = 50_000;
 /// Size at which a batch is sent.
@@ -240,16 +248,17 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
     let linger = config.millis(Key::Linger)?.unwrap_or(LINGER);
     let base = base(args)?;
     let given = crate::hosted::record().map(|record| Described { record, ..Described::default() });
+    let is_dry = Arc::new(AtomicBool::new(false));
     let input: Option<Box<dyn Read + Send>> = if args.tombstone || !args.values.is_empty() || given.is_some() {
         None
     } else if let Some(given) = crate::hosted::input() {
         Some(Box::new(std::io::Cursor::new(given)))
     } else {
         match args.file.as_ref().filter(|f| f.as_os_str() != "-") {
-            None => Some(Box::new(std::io::stdin())),
+            None => Some(Box::new(Source::new(std::io::stdin(), &is_dry))),
             Some(path) => {
                 let file = std::fs::File::open(path).map_err(|e| Failure::Usage(format!("{}: {e}", path.display())))?;
-                Some(Box::new(file))
+                Some(Box::new(Source::new(file, &is_dry)))
             }
         }
     };
@@ -263,8 +272,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
                 ..Default::default()
             };
             let all: Vec<Described> = if args.tombstone { vec![Described::default()] } else { args.values.iter().map(value).collect() };
-            let added = all.into_iter().chain(given).try_for_each(|one| sender.add(&mut session, one));
-            added.and_then(|()| sender.flush(&mut session))
+            sender.add_all(&mut session, all.into_iter().chain(given).collect())
         }
         Some(input) => {
             session.catch_interrupts()?;
@@ -279,7 +287,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
                 .map_err(|e| Failure::Failed(format!("cannot start a thread: {e}")))?;
             // With typed input, progress would overwrite the text.
             let shared = args.verbose || (args.file.is_none() && std::io::stdin().is_terminal());
-            pump(&mut session, &mut sender, &from, linger, Progress::new(shared))
+            pump(&mut session, &mut sender, &from, &is_dry, linger, Progress::new(shared))
         }
     };
     sender.finish(&mut session, result)
@@ -309,6 +317,7 @@ fn pump(
     session: &mut Session,
     sender: &mut Sender,
     from: &Receiver<Event>,
+    is_dry: &AtomicBool,
     linger: Duration,
     mut progress: Progress,
 ) -> Result<(), Failure> {
@@ -317,23 +326,29 @@ fn pump(
     let mut due: Option<Instant> = None;
     while !session.stop.is_raised() {
         // With nothing to send, wake up regularly to notice a signal.
-        let wait =
-            due.map_or(Duration::from_millis(100), |due| due.saturating_duration_since(Instant::now()).min(Duration::from_millis(100)));
-        let received = from.recv_timeout(wait);
-        // Encoding a few records takes as long as they may linger. Batches would be tiny although more input waits.
-        let is_behind = sender.encodes() && received.is_ok();
-        match received {
-            Ok(Event::Record(described)) => sender.add(session, *described)?,
-            Ok(Event::Note(note)) => note!("{note}"),
-            Ok(Event::End(result)) => {
-                sender.flush(session)?;
-                return result.map_err(Failure::Failed);
-            }
-            Err(RecvTimeoutError::Timeout) => {}
+        let wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
+        let first = match from.recv_timeout(wait.clamp(Duration::from_millis(1), Duration::from_millis(100))) {
             Err(RecvTimeoutError::Disconnected) => return sender.flush(session),
+            received => received.ok(),
+        };
+        let (mut records, mut end) = (Vec::new(), None);
+        for event in first.into_iter().chain(from.try_iter()).take(TAKEN_AT_ONCE) {
+            match event {
+                Event::Record(described) => records.push(*described),
+                Event::Note(note) => note!("{note}"),
+                Event::End(result) => end = Some(result),
+            }
         }
-        due = if sender.is_empty() { None } else { due.or_else(|| Some(Instant::now() + linger)) };
-        if !is_behind && due.is_some_and(|due| due <= Instant::now()) {
+        // Batches would be tiny if the linger ended while more input waits.
+        let is_behind = records.len() == TAKEN_AT_ONCE || !is_dry.load(Ordering::Relaxed);
+        let handed = sender.handed();
+        sender.add_all(session, records)?;
+        if let Some(result) = end {
+            sender.flush(session)?;
+            return result.map_err(Failure::Failed);
+        }
+        due = if sender.is_settled() { None } else { due.filter(|_| sender.handed() == handed).or_else(|| Some(Instant::now() + linger)) };
+        if due.is_some_and(|due| due + if is_behind { OVERDUE_MAX } else { Duration::ZERO } <= Instant::now()) {
             sender.flush(session)?;
             due = None;
         }

@@ -1,14 +1,15 @@
 //! `Sender`: collects records, sends them in batches, and tracks how much of the input is acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coreline_transfer::expiry::expired_before_ms;
 use coreline_transfer::settings;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::placement::{Origin, Placement};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
+use crate::client::{ClientError, Cluster, Partition};
 use crate::decode::Part;
 use crate::decode::encode::Encoder;
 use crate::failure::Failure;
@@ -55,8 +56,16 @@ struct Sent {
     /// The input line (or record number) up to which everything is acknowledged; null without input.
     read_to: Option<u64>,
     /// The last batch of this run in each partition.
-    placed: Vec<PlacedRow>,
+    #[serde(serialize_with = "rows")]
+    placed: BTreeMap<Partition, PlacedRow>,
 }
+
+fn rows<S: Serializer>(placed: &BTreeMap<Partition, PlacedRow>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(placed.values())
+}
+
+/// A key and a value as their encoders have made them, or why not; `None` where nothing is to be encoded.
+type Encoded = [Option<Result<Vec<u8>, String>>; 2];
 
 #[derive(Clone, Debug, Serialize)]
 struct PlacedRow {
@@ -86,8 +95,12 @@ pub(crate) struct Sender {
     /// Each is printed once.
     time_notes: BTreeSet<&'static str>,
     collected: usize,
-    /// Records that were sent but not acknowledged.
-    unanswered: u64,
+    /// Records that the producer has had to send.
+    handed: u64,
+    /// For each round in flight: `handed` and `place` at its end.
+    ends: VecDeque<(u64, u64)>,
+    /// Nothing is sent after a failure, to keep the order.
+    has_failed: bool,
     /// `line` or `record`: what a place in the input counts.
     unit: Option<&'static str>,
     /// The place in the input of the last added record.
@@ -123,16 +136,13 @@ impl Sender {
             names: None,
             time_notes: BTreeSet::new(),
             collected: 0,
-            unanswered: 0,
+            handed: 0,
+            ends: VecDeque::new(),
+            has_failed: false,
             unit: None,
             place: 0,
             sent: Sent::default(),
         })
-    }
-
-    /// Whether it encodes keys or values.
-    pub(crate) fn encodes(&self) -> bool {
-        self.encoders.iter().any(Option::is_some)
     }
 
     /// Sets what places in the input count.
@@ -140,9 +150,14 @@ impl Sender {
         self.unit = Some(unit);
     }
 
-    /// True if no records wait to be sent.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.collected == 0
+    /// True if no records wait to be sent or acknowledged.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.collected == 0 && self.ends.is_empty()
+    }
+
+    /// Number of records that were sent, acknowledged or not.
+    pub(crate) fn handed(&self) -> u64 {
+        self.handed
     }
 
     /// Number of acknowledged records.
@@ -150,8 +165,22 @@ impl Sender {
         self.sent.records
     }
 
-    /// Adds a record, and sends the collected ones once there are enough.
-    pub(crate) fn add(&mut self, session: &mut Session, described: Described) -> Result<(), Failure> {
+    /// Adds records, and sends the collected ones whenever there are enough. The parser of schemas gets them all at once.
+    pub(crate) fn add_all(&mut self, session: &mut Session, all: Vec<Described>) -> Result<(), Failure> {
+        let mut encoded = vec![Encoded::default(); all.len()];
+        for (part, encoder) in Part::ALL.into_iter().zip(&self.encoders) {
+            let Some(encoder) = encoder else { continue };
+            let texts = all
+                .iter()
+                .map(|one| if part == Part::Key { one.record.key.as_ref().or(self.base.key.as_ref()) } else { one.record.value.as_ref() });
+            let (cells, texts): (Vec<_>, Vec<_>) =
+                encoded.iter_mut().zip(texts).filter_map(|(cell, text)| Some((cell, &text?[..]))).unzip();
+            cells.into_iter().zip(encoder.encode(&texts)).for_each(|(cell, bytes)| cell[part as usize] = Some(bytes));
+        }
+        all.into_iter().zip(encoded).try_for_each(|(described, encoded)| self.add(session, described, encoded))
+    }
+
+    fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
         let Described { mut record, mut topic, topic_id, partition, timestamp, time_note, place } = described;
         if let Some(id) = topic_id.filter(|_| self.target.topic.is_none()) {
             topic = Some(self.name_of(session, &id, topic.as_deref().unwrap_or_default())?);
@@ -159,10 +188,10 @@ impl Sender {
         let is_empty_line =
             self.unit == Some("line") && record.key.is_none() && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty());
         record.key = record.key.or_else(|| self.base.key.clone());
-        for (part, bytes) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]) {
-            let Some((encoder, bytes)) = self.encoders[part as usize].as_ref().zip(bytes.as_mut()) else { continue };
-            match encoder.encode(bytes) {
-                Ok(encoded) => *bytes = encoded,
+        for ((part, bytes), encoded) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]).zip(encoded) {
+            let Some(encoded) = encoded else { continue };
+            match encoded {
+                Ok(encoded) => *bytes = Some(encoded),
                 // It is no record, unless the schema is that of a string.
                 Err(_) if is_empty_line && part == Part::Value => return Ok(()),
                 Err(why) => {
@@ -213,7 +242,7 @@ impl Sender {
         self.collected += 1;
         self.place = place;
         let full = self.producer.push(&(topic, index), &record);
-        if full || self.collected >= self.target.records_per_flush { self.flush(session) } else { Ok(()) }
+        if full || self.collected >= self.target.records_per_flush { self.hand_over(session, Producer::send) } else { Ok(()) }
     }
 
     /// False if the user may not read the topic's settings, since producing needs no such right.
@@ -260,18 +289,30 @@ impl Sender {
 
     /// Sends the collected records and waits until they are acknowledged.
     pub(crate) fn flush(&mut self, session: &mut Session) -> Result<(), Failure> {
-        // Nothing is sent after unacknowledged records, to keep the order.
-        if self.collected == 0 || self.unanswered > 0 {
+        self.hand_over(session, Producer::flush)
+    }
+
+    /// Has the producer send the collected records, and notes what is acknowledged meanwhile.
+    fn hand_over(
+        &mut self,
+        session: &mut Session,
+        send: fn(&mut Producer, &mut Cluster, &mut Vec<Placed>) -> Result<(), ClientError>,
+    ) -> Result<(), Failure> {
+        if self.is_settled() || self.has_failed {
             return Ok(());
         }
+        if self.collected > 0 {
+            self.handed += std::mem::take(&mut self.collected) as u64;
+            self.ends.push_back((self.handed, self.place));
+            self.partitioner.batch_sent();
+        }
         let mut placed = Vec::new();
-        let result = self.producer.flush(&mut session.cluster, &mut placed);
-        self.partitioner.batch_sent();
-        let answered: u64 = placed.iter().map(|p| u64::from(p.records.unsigned_abs())).sum();
-        self.unanswered = std::mem::take(&mut self.collected) as u64 - answered;
-        self.sent.records += answered;
-        if result.is_ok() {
-            self.sent.read_to = self.unit.map(|_| self.place);
+        let result = send(&mut self.producer, &mut session.cluster, &mut placed);
+        self.has_failed = result.is_err();
+        self.sent.records += placed.iter().map(|p| u64::from(p.records.unsigned_abs())).sum::<u64>();
+        while let Some(&(_, place)) = self.ends.front().filter(|(records, _)| *records <= self.producer.leading_records) {
+            self.sent.read_to = self.unit.map(|_| place);
+            self.ends.pop_front();
         }
         for Placed { partition: (topic, partition), base_offset, records } in placed {
             self.sent.batches += 1;
@@ -284,8 +325,7 @@ impl Sender {
                     printed => printed?,
                 }
             }
-            self.sent.placed.retain(|p| (&p.topic, p.partition) != (&row.topic, row.partition));
-            self.sent.placed.push(row);
+            self.sent.placed.insert((row.topic.clone(), row.partition), row);
         }
         Ok(result?)
     }
@@ -319,13 +359,17 @@ impl Sender {
     fn so_far(&self) -> String {
         let records = |n: u64| count(usize::try_from(n).unwrap_or(usize::MAX), "record");
         let were = |n: u64| if n == 1 { "was" } else { "were" };
+        let (later, unanswered) = (self.sent.records - self.producer.leading_records, self.handed - self.sent.records);
         let mut said = match (self.sent.records, self.unit, self.sent.read_to) {
             (0, _, _) => "nothing was sent".to_string(),
+            (n, Some(unit), Some(place)) if later > 0 => {
+                format!("{} {} sent: all up to {unit} {place} of the input, and {later} after it", records(n), were(n))
+            }
             (n, Some(unit), Some(place)) => format!("{} {} sent, up to {unit} {place} of the input", records(n), were(n)),
             (n, _, _) => format!("{} {} sent", records(n), were(n)),
         };
-        let rest = format!("{} {}", records(self.unanswered), were(self.unanswered));
-        match (self.unanswered, self.producer.in_doubt, self.sent.records) {
+        let rest = format!("{} {}", records(unanswered), were(unanswered));
+        match (unanswered, self.producer.in_doubt, self.sent.records) {
             (0, ..) | (_, 0, 0) => {}
             (_, 0, _) => said.push_str(&format!("; another {rest} not stored")),
             (_, _, 0) => said = format!("{rest} not acknowledged and may or may not be stored"),

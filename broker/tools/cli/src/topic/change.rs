@@ -4,20 +4,24 @@ use std::collections::BTreeMap;
 
 use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest};
 use serde::Serialize;
 
+use crate::client::many::Results;
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::by_topic;
 use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
 use crate::config::change::in_cluster;
-use crate::config::rows::{self, Change, Resource};
+use crate::config::rows::{self, Change, ConfigRow, Resource};
 use crate::failure::Failure;
 use crate::out::{Row, harmless};
-use crate::outcome::{Outcome, each, report};
+use crate::outcome::{AT_ONCE, Outcome, further, in_steps, report};
 use crate::pattern::Pattern;
 use crate::range::{self, Point};
 use crate::remote::Session;
@@ -26,44 +30,62 @@ use crate::topic::{AddArgs, AlterArgs, CreateArgs, DeleteArgs, TrimArgs, deleted
 /// The status of a topic that `--if-not-exists` leaves as it is.
 const EXISTS: &str = "exists";
 
+/// How many topics of this size one request makes. Kafka refuses a request for more than 10,000 partitions as a whole.
+fn at_once(partitions: i32) -> usize {
+    (5_000 / partitions.max(1).unsigned_abs() as usize).clamp(1, AT_ONCE)
+}
+
 /// Creates topics.
 pub(crate) fn create(session: &mut Session, args: &CreateArgs, configs: &[(String, String)]) -> Result<(), Failure> {
     let timeout_ms = session.cluster.timeout_ms();
-    each(session, "topic", &args.topics, |session, name| {
-        let make = |version: i16| {
-            let configs =
-                configs.iter().map(|(k, v)| CreatableTopicConfig::default().with_name(text(k)).with_value(Some(text(v)))).collect();
-            // Versions below 4 cannot request the defaults (KIP-464).
-            let default = if version < 4 { 1 } else { -1 };
-            let topic = CreatableTopic::default()
-                .with_name(topic_name(name))
-                .with_num_partitions(args.partitions.unwrap_or(default))
-                .with_replication_factor(args.replicas.unwrap_or(default as i16))
-                .with_configs(configs);
-            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms).with_validate_only(args.dry_run)
+    let make = |version: i16, names: &[&str]| {
+        let configs = configs.iter().map(|(k, v)| CreatableTopicConfig::default().with_name(text(k)).with_value(Some(text(v)))).collect();
+        // Versions below 4 cannot request the defaults (KIP-464).
+        let default = if version < 4 { 1 } else { -1 };
+        let topic = CreatableTopic::default()
+            .with_num_partitions(args.partitions.unwrap_or(default))
+            .with_replication_factor(args.replicas.unwrap_or(default as i16))
+            .with_configs(configs);
+        let topics = names.iter().map(|name| topic.clone().with_name(topic_name(name))).collect();
+        CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(timeout_ms).with_validate_only(args.dry_run)
+    };
+    let outcome = |topic: &CreatableTopicResult| {
+        let (name, message) = (topic.name.as_str(), topic.error_message.as_deref());
+        Ok(match ErrorCode::from_code(topic.error_code) {
+            ErrorCode::None => Outcome::done(name, if args.dry_run { "would be created" } else { "created" }),
+            ErrorCode::TopicAlreadyExists if args.if_not_exists => Outcome::done(name, EXISTS),
+            code if code.is_retriable() => return Err(ClientError::kafka(topic.error_code, message, format!("topic '{name}'"))),
+            _ => Outcome::failed(name, topic.error_code, message),
+        })
+    };
+    in_steps(session, "topic", &args.topics, at_once(args.partitions.unwrap_or(1)), |session, names| {
+        let cluster = &mut session.cluster;
+        let outcomes = cluster
+            .ask_about(&To::Controller, names, make, |answer| answer.topics.iter().map(|t| (t.name.to_string(), outcome(t))).collect());
+        let exists = |outcome: &Result<Outcome, _>| outcome.as_ref().is_ok_and(|outcome| outcome.status == EXISTS);
+        let others = further(names, &outcomes, exists, |existing| differences_of_all(cluster, existing, args, configs));
+        let with = |(outcome, other): (Result<Outcome, _>, Option<Vec<String>>)| match other.filter(|other| !other.is_empty()) {
+            Some(other) => Ok(Outcome { status: format!("{EXISTS} with {}", other.join(", ")), ..outcome? }),
+            None => outcome,
         };
-        let outcome = session.cluster.ask(&To::Controller, make, |answer| {
-            let Some(topic) = answer.topics.into_iter().next() else { return Ok(Outcome::done(name, "created")) };
-            let code = ErrorCode::from_code(topic.error_code);
-            Ok(match code {
-                ErrorCode::None => Outcome::done(name, if args.dry_run { "would be created" } else { "created" }),
-                ErrorCode::TopicAlreadyExists if args.if_not_exists => Outcome::done(name, EXISTS),
-                code if code.is_retriable() => {
-                    return Err(ClientError::kafka(topic.error_code, topic.error_message.as_deref(), format!("topic '{name}'")));
-                }
-                _ => Outcome::failed(name, topic.error_code, topic.error_message.as_deref()),
-            })
-        })?;
-        let other = if outcome.status == EXISTS { differences(&mut session.cluster, name, args, configs) } else { Vec::new() };
-        Ok(if other.is_empty() { outcome } else { Outcome::done(name, &format!("{EXISTS} with {}", other.join(", "))) })
+        outcomes.into_iter().zip(others).map(with).collect()
     })
 }
 
-/// What a topic has instead of what `topic create` asks for. What the user may not see is left out: the command has done its work.
-fn differences(cluster: &mut Cluster, name: &str, args: &CreateArgs, configs: &[(String, String)]) -> Vec<String> {
-    let mut found = Vec::new();
+/// What topics have instead of what `topic create` asks for. What the user may not see is left out: the command has done its work.
+fn differences_of_all(cluster: &mut Cluster, names: &[&str], args: &CreateArgs, configs: &[(String, String)]) -> Vec<Vec<String>> {
+    let names = Vec::from_iter(names.iter().map(|name| (*name).to_owned()));
     let is_sized = args.partitions.is_some() || args.replicas.is_some();
-    if let Some(topic) = is_sized.then(|| cluster.topics(&[name.to_owned()], false).ok()?.pop()).flatten() {
+    let metadata = is_sized.then(|| cluster.retry(|cluster| cluster.metadata(Topics::Named(&names))).ok()).flatten().unwrap_or_default();
+    let resources = Vec::from_iter(names.iter().filter(|_| !configs.is_empty()).cloned().map(Resource::Topic));
+    let mut settings = rows::describe_each(cluster, &resources, None).into_iter();
+    let of = |name: &String| differences(metadata.topic(name), settings.next().and_then(Result::ok).unwrap_or_default(), args, configs);
+    names.iter().map(of).collect()
+}
+
+fn differences(topic: Option<&Topic>, settings: Vec<ConfigRow>, args: &CreateArgs, configs: &[(String, String)]) -> Vec<String> {
+    let mut found = Vec::new();
+    if let Some(topic) = topic.filter(|topic| topic.error == ErrorCode::None) {
         // A partition that is being moved has more replicas for a while.
         let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
         for (asked, has, noun) in
@@ -72,8 +94,7 @@ fn differences(cluster: &mut Cluster, name: &str, args: &CreateArgs, configs: &[
             found.extend(asked.filter(|asked| usize::try_from(*asked) != Ok(has)).map(|_| crate::topic::show::count(has, noun)));
         }
     }
-    let described = (!configs.is_empty()).then(|| rows::describe(cluster, &Resource::Topic(name.to_owned()), None).ok());
-    for row in described.flatten().unwrap_or_default() {
+    for row in settings {
         let (Some((_, asked)), Some(has)) = (configs.iter().find(|(key, _)| *key == row.name), &row.value) else { continue };
         let is_same = asked.replace(' ', "").eq_ignore_ascii_case(has) || asked.parse().is_ok_and(|number: f64| has.parse() == Ok(number));
         found.extend((!is_same).then(|| format!("{}={has}", row.name)));
@@ -123,59 +144,68 @@ fn meant(session: &mut Session, patterns: &[Pattern], if_exists: bool) -> Result
 }
 
 fn delete_named(session: &mut Session, names: &[String], if_exists: bool, purges: bool) -> Result<(), Failure> {
-    let timeout_ms = session.cluster.timeout_ms();
     let mut ids = Vec::new();
-    let reported = each(session, "topic", names, |session, name| {
-        let make = |version: i16| {
-            let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms);
-            if version >= 6 {
-                request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))])
-            } else {
-                request.with_topic_names(vec![topic_name(name)])
-            }
-        };
-        let answered = session.cluster.ask(&To::Controller, make, |answer| {
-            let topic = answer.responses.into_iter().next().unwrap_or_default();
+    let reported = in_steps(session, "topic", names, AT_ONCE, |session, names| {
+        let answers = send_deletions(&mut session.cluster, names);
+        // By name: the id of a topic that was deleted now, or none if there was no such topic.
+        let gone = BTreeMap::from_iter(names.iter().zip(&answers).filter_map(|(name, answer)| {
+            let topic = answer.as_ref().ok()?;
             match ErrorCode::from_code(topic.error_code) {
-                code if code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition => {
-                    Err(ClientError::kafka(topic.error_code, None, format!("topic '{name}'")))
-                }
-                _ => Ok(topic),
+                ErrorCode::None => Some((*name, Some(TopicId(topic.topic_id.into_bytes())))),
+                code => (code == ErrorCode::UnknownTopicOrPartition).then_some((*name, None)),
             }
-        })?;
-        let id = TopicId(answered.topic_id.into_bytes());
-        Ok(match ErrorCode::from_code(answered.error_code) {
-            ErrorCode::None if purges => {
-                deleted::purge(&mut session.cluster, vec![id])?;
-                Outcome::done(name, "purged")
-            }
-            ErrorCode::None => {
-                ids.push(id);
-                Outcome::done(name, "deleted")
-            }
-            ErrorCode::UnknownTopicOrPartition if purges && deleted::purge_named(&mut session.cluster, name)? => {
-                Outcome::done(name, "purged")
-            }
-            ErrorCode::UnknownTopicOrPartition if if_exists => Outcome::done(name, "does not exist"),
-            ErrorCode::UnknownTopicOrPartition => Outcome {
-                message: Some("it does not exist; list topics with `coreline topic list`, or add --if-exists".into()),
-                ..Outcome::failed(name, answered.error_code, None)
-            },
-            // Like Kafka, the broker gives no reason for this one.
-            ErrorCode::TopicDeletionDisabled if answered.error_message.as_deref().is_none_or(str::is_empty) => {
-                Outcome::failed(name, answered.error_code, Some("the broker has delete.topic.enable=false"))
-            }
-            _ => Outcome::failed(name, answered.error_code, answered.error_message.as_deref()),
-        })
+        }));
+        ids.extend(gone.values().flatten().filter(|_| !purges));
+        let purged = if purges { deleted::purge_gone(&mut session.cluster, &gone) } else { BTreeMap::new() };
+        let outcome = |(name, answer): (&&str, Result<DeletableTopicResult, _>)| match purged.get(name) {
+            Some(result) => result.clone().map(|()| Outcome::done(name, "purged")),
+            None => Ok(outcome_of_deletion(name, &answer?, if_exists)),
+        };
+        names.iter().zip(answers).map(outcome).collect()
     });
     deleted::tell_way_back(session, &ids);
     reported
 }
 
+fn send_deletions(cluster: &mut Cluster, names: &[&str]) -> Results<DeletableTopicResult> {
+    let request = DeleteTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
+    let make = |version: i16, names: &[&str]| {
+        let names = names.iter().map(|name| topic_name(name));
+        match version {
+            6.. => request.clone().with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect()),
+            _ => request.clone().with_topic_names(names.collect()),
+        }
+    };
+    let result = |topic: DeletableTopicResult| {
+        let (name, code) = (topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(), ErrorCode::from_code(topic.error_code));
+        let may_pass = code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition;
+        let result = if may_pass { Err(ClientError::kafka(topic.error_code, None, format!("topic '{name}'"))) } else { Ok(topic) };
+        (name, result)
+    };
+    cluster.ask_about(&To::Controller, names, make, |answer| answer.responses.into_iter().map(result).collect())
+}
+
+fn outcome_of_deletion(name: &str, answered: &DeletableTopicResult, if_exists: bool) -> Outcome {
+    match ErrorCode::from_code(answered.error_code) {
+        ErrorCode::None => Outcome::done(name, "deleted"),
+        ErrorCode::UnknownTopicOrPartition if if_exists => Outcome::done(name, "does not exist"),
+        ErrorCode::UnknownTopicOrPartition => Outcome {
+            message: Some("it does not exist; list topics with `coreline topic list`, or add --if-exists".into()),
+            ..Outcome::failed(name, answered.error_code, None)
+        },
+        // Like Kafka, the broker gives no reason for this one.
+        ErrorCode::TopicDeletionDisabled if answered.error_message.as_deref().is_none_or(str::is_empty) => {
+            Outcome::failed(name, answered.error_code, Some("the broker has delete.topic.enable=false"))
+        }
+        _ => Outcome::failed(name, answered.error_code, answered.error_message.as_deref()),
+    }
+}
+
 /// Changes settings.
 pub(crate) fn alter(session: &mut Session, args: &AlterArgs, changes: &[Change]) -> Result<(), Failure> {
-    each(session, "topic", &args.topics, |session, name| {
-        in_cluster(&mut session.cluster, &Resource::Topic(name.to_string()), changes, args.consent)
+    in_steps(session, "topic", &args.topics, AT_ONCE, |session, names| {
+        let resources = Vec::from_iter(names.iter().map(|name| Resource::Topic((*name).to_owned())));
+        in_cluster(&mut session.cluster, &resources, changes, args.consent)
     })
 }
 
@@ -185,25 +215,31 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
     // Report a missing topic before changing any.
     let topics = session.cluster.topics(&args.topics, false)?;
     let present: BTreeMap<String, i32> = topics.into_iter().map(|t| (t.name, t.partitions.len() as i32)).collect();
-    each(session, "topic", &args.topics, |session, name| {
-        let count = args.to.unwrap_or(present.get(name).copied().unwrap_or(0).saturating_add(args.num.unwrap_or(0)));
-        if present.get(name) == Some(&count) {
-            return Ok(Outcome::done(name, "unchanged"));
-        }
-        let make = |_| {
-            let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
-            CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms).with_validate_only(args.dry_run)
-        };
-        session.cluster.ask(&To::Controller, make, |answer| {
-            let Some(result) = answer.results.into_iter().next() else { return Ok(Outcome::done(name, "changed")) };
-            let code = ErrorCode::from_code(result.error_code);
-            let verb = if args.dry_run { "would have" } else { "has" };
-            Ok(match code {
-                ErrorCode::None => Outcome::done(name, &format!("{verb} {count} partitions")),
-                code if code.is_retriable() => return Err(ClientError::kafka(result.error_code, None, format!("topic '{name}'"))),
-                _ => Outcome::failed(name, result.error_code, result.error_message.as_deref()),
-            })
+    let count = |name: &str| args.to.unwrap_or(present.get(name).copied().unwrap_or(0).saturating_add(args.num.unwrap_or(0)));
+    let make = |_, names: &[&str]| {
+        let topic =
+            |name: &&str| CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count(name)).with_assignments(None);
+        CreatePartitionsRequest::default()
+            .with_topics(names.iter().map(topic).collect())
+            .with_timeout_ms(timeout_ms)
+            .with_validate_only(args.dry_run)
+    };
+    let outcome = |result: &CreatePartitionsTopicResult| {
+        let (name, verb) = (result.name.as_str(), if args.dry_run { "would have" } else { "has" });
+        Ok(match ErrorCode::from_code(result.error_code) {
+            ErrorCode::None => Outcome::done(name, &format!("{verb} {} partitions", count(name))),
+            code if code.is_retriable() => return Err(ClientError::kafka(result.error_code, None, format!("topic '{name}'"))),
+            _ => Outcome::failed(name, result.error_code, result.error_message.as_deref()),
         })
+    };
+    in_steps(session, "topic", &args.topics, at_once(args.to.or(args.num).unwrap_or(1)), |session, names| {
+        let send = |names: &[&str]| {
+            session
+                .cluster
+                .ask_about(&To::Controller, names, make, |answer| answer.results.iter().map(|r| (r.name.to_string(), outcome(r))).collect())
+        };
+        let changed = further(names, names, |name| present.get(*name) != Some(&count(name)), send);
+        names.iter().zip(changed).map(|(name, outcome)| outcome.unwrap_or_else(|| Ok(Outcome::done(name, "unchanged")))).collect()
     })
 }
 

@@ -10,11 +10,13 @@ use coreline_wire::message::deleted_topics::{KeptTopic, Request};
 use coreline_wire::{ErrorCode, TopicId};
 use serde::Serialize;
 
+use crate::client::many::Results;
 use crate::client::metadata::Topics;
 use crate::client::{ClientError, Cluster};
+use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::out::{Row, harmless, or_dash};
-use crate::outcome::{Outcome, each, report};
+use crate::outcome::{AT_ONCE, Outcome, each, in_steps, report};
 use crate::pattern::Pattern;
 use crate::remote::Session;
 use crate::topic::{DeleteArgs, UndeleteArgs};
@@ -88,6 +90,7 @@ pub(super) fn tell_way_back(session: &mut Session, ids: &[TopicId]) {
         return;
     }
     let mut topics = session.cluster.briefly(kept).unwrap_or_default();
+    let ids = BTreeSet::from_iter(ids);
     topics.retain(|topic| ids.contains(&topic.id));
     let Some(left) = topics.iter().map(|topic| topic.left_ms).min().map(show_left) else { return };
     match &topics[..] {
@@ -117,6 +120,7 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[P
     let is_preview = args.dry_run || !args.execute && patterns.iter().any(Pattern::is_open);
     let taken = if is_preview { session.cluster.metadata(Topics::All)?.topics } else { Vec::new() };
     let taken = BTreeSet::from_iter(taken.iter().map(|topic| topic.name.as_str()));
+    let mut back = Vec::new();
     let reported = each(session, "topic", &names, |session, name| {
         let failed = |message: String| Outcome { message: Some(message), ..Outcome::done(name, "failed") };
         let topic = match choose(by_name.get(name).map_or(&[], Vec::as_slice), args.id.as_deref()) {
@@ -139,7 +143,10 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[P
             (false, _) => {}
         }
         match bring_back(&mut session.cluster, args, topic.id, new_name) {
-            Ok(()) => Ok(Outcome::done(name, &status)),
+            Ok(()) => {
+                back.push(new_name.to_owned());
+                Ok(Outcome::done(name, &status))
+            }
             Err(ClientError::Kafka { code: ErrorCode::TopicAlreadyExists, .. }) => Ok(is_taken()),
             Err(ClientError::Kafka { code: code @ ErrorCode::GroupSubscribedToTopic, message, .. }) => {
                 let why = format!("{}. Or use --as NAME; --ignore-consumers accepts the harm", message.unwrap_or_default());
@@ -148,6 +155,9 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[P
             Err(error) => Err(error),
         }
     });
+    for some in back.chunks(AT_ONCE).take_while(|_| !session.stop.is_raised()) {
+        warn_of_racks(&mut session.cluster, some);
+    }
     if is_preview {
         note!("nothing was brought back; add --execute");
     }
@@ -168,19 +178,18 @@ fn bring_back(cluster: &mut Cluster, args: &UndeleteArgs, id: TopicId, name: &st
         }
         answer => drop(answer?),
     }
-    warn_of_racks(cluster, name);
     Ok(())
 }
 
 /// The brokers' `min.insync.racks` may have been raised while the topic was deleted.
-fn warn_of_racks(cluster: &mut Cluster, name: &str) {
-    let names = [name.to_owned()];
-    let settings = coreline_transfer::settings::read(cluster, &names).unwrap_or_default();
-    let min = settings.get(name).and_then(|settings| settings.get("min.insync.racks")?.parse::<usize>().ok());
-    let Some(min) = min.filter(|min| *min > 1) else { return };
-    let topics = cluster.topics(&names, false).unwrap_or_default();
-    if topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.replicas.len() < min) {
-        let name = harmless(name);
+fn warn_of_racks(cluster: &mut Cluster, names: &[String]) {
+    let resources = Vec::from_iter(names.iter().cloned().map(Resource::Topic));
+    let settings = rows::describe_each(cluster, &resources, Some(&["min.insync.racks".to_owned()]));
+    let mins = names.iter().zip(settings).filter_map(|(name, rows)| Some((name.clone(), rows.ok()?.pop()?.value?.parse::<usize>().ok()?)));
+    let (names, mins): (Vec<_>, Vec<_>) = mins.filter(|(_, min)| *min > 1).unzip();
+    let topics = if names.is_empty() { Vec::new() } else { cluster.topics(&names, false).unwrap_or_default() };
+    for (topic, min) in topics.iter().zip(mins).filter(|(topic, min)| topic.partitions.iter().any(|one| one.replicas.len() < *min)) {
+        let name = harmless(&topic.name);
         note!("warning: topic '{name}' takes no records, because min.insync.racks is {min}; run `coreline topic replicas {name} {min}`");
     }
 }
@@ -209,15 +218,41 @@ fn choose<'a>(named: &'a [KeptTopic], id: Option<&str>) -> Result<&'a KeptTopic,
     }
 }
 
-/// Removes deleted topics for good. A cluster that keeps none has done that already.
-pub(super) fn purge(cluster: &mut Cluster, ids: Vec<TopicId>) -> Result<(), ClientError> {
-    if cluster.can_undelete()? { cluster.deleted_topics(&Request::Purge(ids)).map(drop) } else { Ok(()) }
+/// Removes the deleted topics of these names for good. A cluster that keeps none has done that already.
+fn purge(cluster: &mut Cluster, named: &[&[TopicId]]) -> Results<()> {
+    let purged =
+        cluster.can_undelete().and_then(|keeps| keeps.then(|| cluster.deleted_topics(&Request::Purge(named.concat()))).transpose());
+    match purged {
+        // The refusal of one topic is that of the whole request.
+        Err(error @ ClientError::Kafka { .. }) if named.len() > 1 && !error.is_retriable() => named
+            .chunks(1)
+            .flat_map(|one| if cluster.stop().is_raised() { vec![Err(ClientError::Interrupted)] } else { purge(cluster, one) })
+            .collect(),
+        purged => vec![purged.map(drop); named.len()],
+    }
 }
 
-/// Purges the topics that were deleted under this name. False if there is none.
-pub(super) fn purge_named(cluster: &mut Cluster, name: &str) -> Result<bool, ClientError> {
-    let ids = Vec::from_iter(kept(cluster)?.into_iter().filter(|topic| topic.name == name).map(|topic| topic.id));
-    if ids.is_empty() { Ok(false) } else { purge(cluster, ids).map(|()| true) }
+/// Purges the topic that was just deleted under each name, or without one all that were deleted under it before. Names without any are
+/// left out of the result.
+pub(super) fn purge_gone<'a>(
+    cluster: &mut Cluster,
+    gone: &BTreeMap<&'a str, Option<TopicId>>,
+) -> BTreeMap<&'a str, Result<(), ClientError>> {
+    let earlier = if gone.values().any(Option::is_none) { kept(cluster) } else { Ok(Vec::new()) };
+    let (mut results, mut named) = (BTreeMap::new(), BTreeMap::new());
+    for (name, id) in gone {
+        match (id, &earlier) {
+            (Some(id), _) => _ = named.insert(*name, vec![*id]),
+            (None, Ok(all)) => {
+                all.iter().filter(|topic| topic.name == *name).for_each(|topic| named.entry(*name).or_default().push(topic.id));
+            }
+            (None, Err(error)) => _ = results.insert(*name, Err(error.clone())),
+        }
+    }
+    if !named.is_empty() {
+        results.extend(named.keys().copied().zip(purge(cluster, &Vec::from_iter(named.values().map(Vec::as_slice)))));
+    }
+    results
 }
 
 /// Purges only deleted topics. Matches of a pattern are only listed unless `--execute` is given.
@@ -236,8 +271,8 @@ pub(super) fn purge_matching(session: &mut Session, args: &DeleteArgs, patterns:
         note!("nothing was purged; add --execute");
         return Ok(());
     }
-    each(session, "topic", &names, |session, name| {
-        purge(&mut session.cluster, by_name.get(name).cloned().unwrap_or_default())?;
-        Ok(Outcome::done(name, "purged"))
+    in_steps(session, "topic", &names, AT_ONCE, |session, names| {
+        let purged = purge(&mut session.cluster, &Vec::from_iter(names.iter().map(|name| &by_name[name][..])));
+        names.iter().zip(purged).map(|(name, purged)| purged.map(|()| Outcome::done(name, "purged"))).collect()
     })
 }

@@ -7,6 +7,8 @@ mod show;
 
 use std::time::Duration;
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 
 use self::show::{State, chosen, hanging};
@@ -98,7 +100,8 @@ pub(crate) fn run(args: &Invocation<TransactionCommand>) -> Result<(), Failure> 
 /// An id without an open transaction is left alone, so that an idle producer is not fenced.
 fn abort_by_id(session: &mut Session, names: &[Pattern], execute: bool) -> Result<(), Failure> {
     let found = chosen(session, names)?;
-    let spared = |id: &str| match found.iter().find(|one| one.id == id).map(|one| one.state.as_str()) {
+    let by_id = BTreeMap::from_iter(found.iter().map(|one| (one.id.as_str(), one)));
+    let spared = |id: &str| match by_id.get(id).map(|one| one.state.as_str()) {
         Some("Ongoing") => None,
         Some("PrepareCommit") => Some(Outcome {
             message: Some("its commit is decided; `coreline transaction describe` shows which markers are missing".into()),
@@ -111,7 +114,7 @@ fn abort_by_id(session: &mut Session, names: &[Pattern], execute: bool) -> Resul
     if execute {
         return each(session, "transaction", &ids, |session, id| match spared(id) {
             Some(outcome) => Ok(outcome),
-            None => session.cluster.fence(id).map(|()| Outcome::done(id, "aborted")),
+            None => session.cluster.fence(by_id[id]).map(|()| Outcome::done(id, "aborted")),
         });
     }
     let outcomes: Vec<Outcome> = ids.iter().map(|id| spared(id).unwrap_or_else(|| Outcome::done(id, "would be aborted"))).collect();

@@ -45,7 +45,7 @@ pub(super) fn answer(call: &mut Call<'_>, partition: &Partition) -> Result<Answe
     let mut values = Decoder::new(coding::format(call, Part::Value)?);
     let bytes_max = query.number::<usize>("max_bytes")?.unwrap_or(READ_BYTES_DEFAULT).clamp(1, READ_BYTES_MAX);
     let wait = Duration::from_millis(query.number("timeout")?.unwrap_or(0)).min(READ_WAIT_MAX);
-    topics::check_partition(&topics::existing(call.cluster, &partition.0)?, partition.1)?;
+    topics::check_partition(call.cluster, partition)?;
     let offset = match query.get("offset").unwrap_or("earliest") {
         "earliest" => topics::offset_at(call.cluster, partition, EARLIEST)?,
         "latest" => topics::offset_at(call.cluster, partition, LATEST)?,
@@ -113,7 +113,7 @@ fn fetch(call: &mut Call<'_>, partition: &Partition, offset: i64, bytes_max: usi
 impl Haul {
     /// The first record is taken whatever its size.
     fn take(&mut self, record: &Fetched<'_>, bytes_max: usize) -> Want {
-        let bytes = crate::records::reader::size(record) + ITEM_BYTES * (1 + record.headers.len());
+        let bytes = record.size_bytes() + ITEM_BYTES * (1 + record.headers.len());
         if self.bytes + bytes > bytes_max && !self.records.is_empty() {
             return Want::NotThis;
         }

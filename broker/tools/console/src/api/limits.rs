@@ -53,6 +53,8 @@ pub(super) const ACCOUNT_IDLE_MAX: Duration = Duration::from_secs(10 * 60);
 pub(super) const HOSTS_CHECKED_EVERY: Duration = Duration::from_secs(1);
 /// Kafka clients between two requests, of all users together. Beyond, the oldest is closed.
 pub(super) const RESTING_CLIENTS_MAX: usize = 128;
+/// Topics and groups whose leaders and coordinators such a client remembers. Beyond, it forgets them all.
+pub(super) const KNOWN_ROUTES_MAX: usize = 64;
 pub(super) const CLIENT_REST_MAX: Duration = Duration::from_secs(120);
 
 /// Records, headers or offsets in one request. Beyond: 413.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use coreline_client::offsets::{Committed, by_topic};
+use coreline_client::offsets::Committed;
 use coreline_client::{ClientError, Partition};
 use coreline_schema::json::Raw;
 use coreline_wire::ErrorCode;
@@ -27,11 +27,7 @@ pub(super) fn read(call: &mut Call<'_>, group: &str) -> Result<Answer, Refusal> 
 pub(super) fn commit(call: &mut Call<'_>, group: &str) -> Result<Answer, Refusal> {
     let offsets = parse(&call.request.body)?;
     // Kafka would commit the other offsets of a request that names an unknown partition.
-    let partitions: Vec<Partition> = offsets.keys().cloned().collect();
-    for (name, numbers) in by_topic(&partitions, |partition| partition.1, |name, numbers| (name.to_owned(), numbers)) {
-        let topic = topics::existing(call.cluster, &name)?;
-        numbers.into_iter().try_for_each(|number| topics::check_partition(&topic, number))?;
-    }
+    offsets.keys().try_for_each(|partition| topics::check_partition(call.cluster, partition))?;
     match call.cluster.commit(group, &offsets) {
         Ok(()) => Ok(listed(&offsets)),
         Err(ClientError::Kafka {

@@ -2,7 +2,6 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coreline_client::metadata::Topic;
 use coreline_client::partitioner::{Partitioner, Spread};
 use coreline_client::produce::NewRecord;
 use coreline_reports::decode::Part;
@@ -23,17 +22,17 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
     let items: usize = posted.envelopes.iter().map(|envelope| 1 + envelope.headers.len()).sum();
     call.hold(body.len() * COPIES_OF_BODY + items * ITEM_BYTES)?;
     // A topic is created only for records that can be encoded.
-    let known = topics::find(call.cluster, name, false)?;
+    let known = topics::leaders(call.cluster, name, false)?;
     let keys = coding::encode(call, name, Part::Key, &posted.keys)?;
     let values = coding::encode(call, name, Part::Value, &posted.values)?;
     // The defaults of a schema can make records much larger than their JSON.
     let encoded_bytes: usize = keys.cells.iter().chain(&values.cells).flatten().map(Vec::len).sum();
     call.hold(encoded_bytes * COPIES_OF_BODY + items * ITEM_BYTES)?;
-    let topic = match known {
-        Some(topic) => topic,
-        None => topics::find(call.cluster, name, true)?.ok_or_else(|| Refusal::no_topic(name))?,
+    let leaders = match known {
+        Some(leaders) => leaders,
+        None => topics::leaders(call.cluster, name, true)?.ok_or_else(|| Refusal::no_topic(name))?,
     };
-    of_path.map_or(Ok(()), |partition| topics::check_partition(&topic, partition))?;
+    of_path.map_or(Ok(()), |partition| topics::check_number(name, leaders.len(), partition))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_ms = call.process.now_ms();
     let mut partitioner = Partitioner::new(Spread::Hash, now.subsec_nanos().into());
@@ -41,8 +40,8 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
     for (at, ((envelope, key), value)) in posted.envelopes.into_iter().zip(keys.cells).zip(values.cells).enumerate() {
         let partition = match (of_path, envelope.partition) {
             (Some(one), Some(other)) if one != other => Err(Refusal::new(422, format!("It names partition {other}, and the path {one}."))),
-            (Some(partition), _) | (None, Some(partition)) => topics::check_partition(&topic, partition).map(|()| partition),
-            (None, None) => Ok(choose(&mut partitioner, &topic, key.as_deref())),
+            (Some(partition), _) | (None, Some(partition)) => topics::check_number(name, leaders.len(), partition).map(|()| partition),
+            (None, None) => Ok(choose(&mut partitioner, &leaders, key.as_deref())),
         };
         let partition = partition.map_err(|refusal| refusal.at(&format!("records[{at}]")))?;
         records.push((partition, NewRecord { key, value, headers: envelope.headers, timestamp: envelope.timestamp.unwrap_or(now_ms) }));
@@ -53,11 +52,11 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
 }
 
 /// As Java's producer: by the hash of the key, and without a key one partition for the whole request, among those with a leader.
-fn choose(partitioner: &mut Partitioner, topic: &Topic, key: Option<&[u8]>) -> i32 {
-    let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+fn choose(partitioner: &mut Partitioner, leaders: &[i32], key: Option<&[u8]>) -> i32 {
+    let count = u32::try_from(leaders.len()).unwrap_or(u32::MAX);
     let mut chosen = partitioner.choose(key, count);
-    let is_led = |index: i32| usize::try_from(index).ok().and_then(|at| topic.partitions.get(at)).is_some_and(|one| one.leader >= 0);
-    if key.is_none() && !is_led(chosen) && topic.partitions.iter().any(|partition| partition.leader >= 0) {
+    let is_led = |index: i32| usize::try_from(index).ok().and_then(|at| leaders.get(at)).is_some_and(|leader| *leader >= 0);
+    if key.is_none() && !is_led(chosen) && leaders.iter().any(|leader| *leader >= 0) {
         while !is_led(chosen) {
             partitioner.batch_sent();
             chosen = partitioner.choose(key, count);

@@ -14,7 +14,7 @@ use coreline_schema::Parsers;
 
 use super::accounts::{Account, Accounts, Credentials, LoginState, Recognition};
 use super::answer::{Answer, Refusal};
-use super::limits::{CLIENT_REST_MAX, MEMORY_BYTES_MAX, OPERATION_MAX, RESTING_CLIENTS_MAX};
+use super::limits::{CLIENT_REST_MAX, KNOWN_ROUTES_MAX, MEMORY_BYTES_MAX, OPERATION_MAX, RESTING_CLIENTS_MAX};
 use super::query::Query;
 use super::route::Route;
 use super::{Options, consume, offsets, produce, schemas, topics};
@@ -146,7 +146,9 @@ impl Service {
                 has_left,
                 process: &*self.process,
             });
-            link.client.forget_routes();
+            if result.is_err() || link.client.known_routes() > KNOWN_ROUTES_MAX {
+                link.client.forget_routes();
+            }
             if link.lease.is_large() || request.lease.is_large() {
                 self.process.give_back_memory();
             }
@@ -211,7 +213,9 @@ impl Service {
 }
 
 impl Link {
+    /// Runs before a request if the metadata has changed, which has topics, leaders and rights, and once a second.
     fn check(&mut self, changes: u64) -> Result<(), Refusal> {
+        self.client.forget_routes();
         let caller = rights::caller(&mut self.client).map_err(|failure| down(failure.sentence().unwrap_or_default()))?;
         if caller.is_bound_to_hosts {
             let why = "brokers see the address of this port, not yours. Use a Kafka client, or another user.";

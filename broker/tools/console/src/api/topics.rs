@@ -1,6 +1,7 @@
 //! Brokers, topics and their partitions, as far as a reader needs them. They are created and changed with the command line.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use coreline_client::configs::{self, Resource};
 use coreline_client::metadata::{Topic, Topics};
@@ -35,7 +36,7 @@ pub(super) fn describe(call: &mut Call<'_>, name: &str) -> Result<Answer, Refusa
 
 pub(super) fn partition(call: &mut Call<'_>, (name, number): &Partition) -> Result<Answer, Refusal> {
     let topic = existing(call.cluster, name)?;
-    check_partition(&topic, *number)?;
+    check_number(name, topic.partitions.len(), *number)?;
     Ok(Answer::of(&shown_partitions(&topic).into_iter().find(|shown| shown["partition"] == *number)))
 }
 
@@ -54,7 +55,7 @@ fn shown_partitions(topic: &Topic) -> Vec<Value> {
 }
 
 pub(super) fn bounds(call: &mut Call<'_>, partition: &Partition) -> Result<Answer, Refusal> {
-    check_partition(&existing(call.cluster, &partition.0)?, partition.1)?;
+    check_partition(call.cluster, partition)?;
     let beginning = offset_at(call.cluster, partition, EARLIEST)?;
     let end = offset_at(call.cluster, partition, LATEST)?;
     Ok(Answer::of(&json!({ "beginning_offset": beginning, "end_offset": end })))
@@ -67,7 +68,7 @@ pub(super) fn offset_at(cluster: &mut Cluster, partition: &Partition, time: i64)
 }
 
 /// `None` if there is no such topic. With `may_create`, the broker creates it if its settings and the user's rights allow that.
-pub(super) fn find(cluster: &mut Cluster, name: &str, may_create: bool) -> Result<Option<Topic>, Refusal> {
+fn find(cluster: &mut Cluster, name: &str, may_create: bool) -> Result<Option<Topic>, Refusal> {
     let names = [name.to_owned()];
     let which = if may_create { Topics::Created(&names) } else { Topics::Named(&names) };
     let found = cluster.retry(|cluster| cluster.metadata(which))?.topics.pop();
@@ -76,14 +77,25 @@ pub(super) fn find(cluster: &mut Cluster, name: &str, may_create: bool) -> Resul
     Ok(Some(topic))
 }
 
-pub(super) fn existing(cluster: &mut Cluster, name: &str) -> Result<Topic, Refusal> {
+/// The same for the leader of each partition. The client remembers them until the metadata changes: see `Link::check`.
+pub(super) fn leaders(cluster: &mut Cluster, name: &str, may_create: bool) -> Result<Option<Arc<[i32]>>, Refusal> {
+    match cluster.known_leaders(name) {
+        None => Ok(find(cluster, name, may_create)?.map(|topic| topic.leaders())),
+        known => Ok(known),
+    }
+}
+
+fn existing(cluster: &mut Cluster, name: &str) -> Result<Topic, Refusal> {
     find(cluster, name, false)?.ok_or_else(|| Refusal::no_topic(name))
 }
 
-pub(super) fn check_partition(topic: &Topic, partition: i32) -> Result<(), Refusal> {
-    let count = topic.partitions.len();
+pub(super) fn check_partition(cluster: &mut Cluster, (name, number): &Partition) -> Result<(), Refusal> {
+    check_number(name, leaders(cluster, name, false)?.ok_or_else(|| Refusal::no_topic(name))?.len(), *number)
+}
+
+pub(super) fn check_number(topic: &str, count: usize, partition: i32) -> Result<(), Refusal> {
     if usize::try_from(partition).is_ok_and(|index| index < count) {
         return Ok(());
     }
-    Err(Refusal::new(40402, format!("Partition {partition} not found: topic '{}' has {count}, numbered from 0.", topic.name)))
+    Err(Refusal::new(40402, format!("Partition {partition} not found: topic '{topic}' has {count}, numbered from 0.")))
 }

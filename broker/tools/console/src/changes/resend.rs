@@ -36,11 +36,11 @@ pub(super) fn run(visit: &mut Visit<'_>, words: &[String]) -> Result<Ran, Troubl
 
 /// Fails if no further try could help.
 fn cost(record: &Fetched<'_>) -> Result<usize, Trouble> {
-    let bytes = COPIES * reader::size(record) + HEADER_BYTES * record.headers.len();
+    let bytes = COPIES * record.size_bytes() + HEADER_BYTES * record.headers.len();
     // Beside the page, the form and the responses of other requests need a little.
     if bytes + 2 * PAGE_BYTES <= MEMORY_BYTES_MAX {
         return Ok(bytes);
     }
-    let size = show_bytes(reader::size(record) as i64);
+    let size = show_bytes(record.size_bytes() as i64);
     Err(Trouble::new(413, format!("This record of {size} is too large for the console to resend. Run the command that is shown instead.")))
 }

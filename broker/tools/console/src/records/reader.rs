@@ -85,7 +85,7 @@ impl Log<Row> for Reader<'_> {
         let peek = Peek { offsets, bytes: if self.is_search() { FETCH_BYTES } else { FETCH_BYTES / 2 }, committed: self.committed };
         let mut unpacked = 0;
         let peeked = self.sieve.peek(self.client, &(self.topic.to_owned(), partition), &peek, &mut |record, readings, judged| {
-            let (&Fetched { offset, timestamp, .. }, bytes) = (record, size(record));
+            let (&Fetched { offset, timestamp, .. }, bytes) = (record, record.size_bytes());
             let preview = |part: Part| Some(Preview::of(part.of(record)?, &readings[part as usize], self.shows_stored));
             let is_wanted = judged.verdict == MatchResult::Match;
             let row = is_wanted.then(|| Row {
@@ -144,12 +144,6 @@ impl Preview {
         };
         Preview { bytes: shown[..shown.len().min(PREVIEW_BYTES + 1)].to_vec(), failure }
     }
-}
-
-/// The bytes of key, value and headers.
-pub(crate) fn size(record: &Fetched<'_>) -> usize {
-    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    length(record.key) + length(record.value) + record.headers.iter().map(|(name, value)| name.len() + length(*value)).sum::<usize>()
 }
 
 /// Passes the record at an offset to `take`.

@@ -3,13 +3,11 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use coreline_client::produce::NewRecord;
 use coreline_http::Registry;
-use coreline_reports::decode::{Cache, Catalog, Decoder, Form, Part, Readings, Rule, SchemaFile};
-use coreline_reports::embed::{Cluster, Fetched, Partition, Peek, Peeked, copied};
+use coreline_reports::decode::{Cache, Catalog, Decoder, Form, Part, Readings, Rule, SchemaFile, Waiting};
+use coreline_reports::embed::{Cluster, Fetched, Partition, Peek, Peeked};
 
 use super::filter::{COPIES_MAX, Filter, Judged, MatchResult};
-use super::reader::size;
 use crate::limits::{DECODED_AT_ONCE, DECODED_BYTES_MAX};
 use crate::memory::Memory;
 use crate::reply::Trouble;
@@ -96,18 +94,18 @@ impl Sieve<'_> {
         let mut waiting = Waiting::default();
         let mut stopped_at = None;
         let mut peeked = client.peek(partition, peek, &mut |record| {
-            if size(record) < DECODED_AT_ONCE.1 && (!waiting.records.is_empty() || self.decoder.needs_parser(record)) {
+            if record.size_bytes() < DECODED_AT_ONCE.1 && (!waiting.is_empty() || self.decoder.needs_parser(record)) {
                 waiting.add(record);
-                if waiting.is_full() {
-                    stopped_at = self.pass(&std::mem::take(&mut waiting).fetched(&partition.0), each);
+                if waiting.has_reached(DECODED_AT_ONCE) {
+                    stopped_at = self.pass(&std::mem::take(&mut waiting).fetched(), each);
                 }
             } else {
-                stopped_at = self.pass(&std::mem::take(&mut waiting).fetched(&partition.0), each);
+                stopped_at = self.pass(&std::mem::take(&mut waiting).fetched(), each);
                 stopped_at = stopped_at.or_else(|| self.pass(std::slice::from_ref(record), each));
             }
             stopped_at.is_none()
         })?;
-        if let Some(offset) = stopped_at.or_else(|| self.pass(&waiting.fetched(&partition.0), each)) {
+        if let Some(offset) = stopped_at.or_else(|| self.pass(&waiting.fetched(), each)) {
             peeked.next = offset + 1;
             // A batch that was too large lies after that record, and is met again.
             peeked.skipped = None;
@@ -131,37 +129,7 @@ impl Sieve<'_> {
         }
         let Some(filter) = &self.filter else { return Judged { verdict: MatchResult::Match, fields_seen: 0 } };
         let texts: usize = readings.iter().filter_map(|reading| reading.text()).map(str::len).sum();
-        let copies = self.memory.lease(COPIES_MAX * (size(record) + texts) + HEADER_BYTES * record.headers.len());
+        let copies = self.memory.lease(COPIES_MAX * (record.size_bytes() + texts) + HEADER_BYTES * record.headers.len());
         filter.judge_decoded(record, readings, copies.is_ok())
-    }
-}
-
-/// Copies of records, which outlive their fetch.
-#[derive(Default)]
-struct Waiting {
-    /// Each without its bytes, and those bytes.
-    records: Vec<(Fetched<'static>, NewRecord)>,
-    bytes: usize,
-}
-
-impl Waiting {
-    fn add(&mut self, record: &Fetched<'_>) {
-        self.bytes += size(record) + record.headers.len() * size_of::<(String, Option<Vec<u8>>)>();
-        self.records.push((Fetched { topic: "", key: None, value: None, headers: Vec::new(), ..*record }, copied(record)));
-    }
-
-    fn is_full(&self) -> bool {
-        self.records.len() >= DECODED_AT_ONCE.0 || self.bytes >= DECODED_AT_ONCE.1
-    }
-
-    fn fetched<'a>(&'a self, topic: &'a str) -> Vec<Fetched<'a>> {
-        let fetched = |(numbers, NewRecord { key, value, headers, .. }): &'a (Fetched<'static>, NewRecord)| Fetched {
-            topic,
-            key: key.as_deref(),
-            value: value.as_deref(),
-            headers: headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect(),
-            ..*numbers
-        };
-        self.records.iter().map(fetched).collect()
     }
 }

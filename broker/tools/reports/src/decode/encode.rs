@@ -1,7 +1,7 @@
 //! `Encoder`: turns the JSON of a key or value into a record of a registered schema, for `produce --schema`.
 
 use coreline_registry::Version;
-use coreline_schema::{Format, Message, Schema, Style, TWO_READINGS, frame};
+use coreline_schema::{Error, Format, Message, Payload, Schema, Style, TWO_READINGS, frame};
 
 use super::{Catalog, PARSERS, message_named};
 
@@ -25,21 +25,39 @@ impl Encoder {
         Ok(Encoder { subject: subject.to_owned(), id, schema, message: message_named(message) })
     }
 
-    /// The bytes that a stock serializer writes. A bare word stands for a string, as keys are usually given so.
-    pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        let text = str::from_utf8(json).map_err(|_| "is not UTF-8, so it is no JSON".to_owned())?;
-        // Editors on Windows begin a file with it.
-        let text = text.trim_start_matches('\u{feff}');
-        let one = |text: String| match PARSERS.encode_as(&self.schema, &self.message, &[text], Style::Readable) {
-            Ok(mut payloads) => payloads.pop().unwrap_or_else(|| Err("the parser gave no answer".to_owned())),
-            Err(error) => Err(error.to_string()),
+    /// For each text the bytes that a stock serializer writes. A bare word stands for a string, as keys are usually given so.
+    pub fn encode(&self, all: &[&[u8]]) -> Vec<Result<Vec<u8>, String>> {
+        // Editors on Windows begin a file with a byte order mark.
+        let texts =
+            Vec::from_iter(all.iter().map(|json| str::from_utf8(json).unwrap_or_default().trim_start_matches('\u{feff}').to_owned()));
+        let mut payloads = self.payloads(&texts);
+        let is_bare = |at: &usize| {
+            !texts[*at].trim_start().starts_with(['{', '[', '"']) && payloads[*at].as_ref().is_err_and(|why| !why.contains(TWO_READINGS))
         };
-        let is_bare = !text.trim_start().starts_with(['{', '[', '"']);
-        let payload = one(text.to_owned()).or_else(|why| match is_bare && !why.contains(TWO_READINGS) {
-            true => one(serde_json::Value::from(text).to_string()).map_err(|_| why),
-            false => Err(why),
-        });
-        let payload = payload.map_err(|why| format!("does not fit schema id {} of subject '{}': {why}", self.id, self.subject))?;
-        Ok(frame::join(self.id, &payload))
+        let bare = Vec::from_iter((0..texts.len()).filter(is_bare));
+        let quoted = Vec::from_iter(bare.iter().map(|at| serde_json::Value::from(texts[*at].as_str()).to_string()));
+        for (at, payload) in bare.into_iter().zip(self.payloads(&quoted)).filter(|(_, payload)| payload.is_ok()) {
+            payloads[at] = payload;
+        }
+        let framed = |(json, payload): (&&[u8], Result<Payload, String>)| {
+            str::from_utf8(json).map_err(|_| "is not UTF-8, so it is no JSON".to_owned())?;
+            let payload = payload.map_err(|why| format!("does not fit schema id {} of subject '{}': {why}", self.id, self.subject))?;
+            Ok(frame::join(self.id, &payload))
+        };
+        all.iter().zip(payloads).map(framed).collect()
+    }
+
+    fn payloads(&self, texts: &[String]) -> Vec<Result<Payload, String>> {
+        let encode = |texts| PARSERS.encode_as(&self.schema, &self.message, texts, Style::Readable);
+        let mut payloads = Vec::new();
+        let ended = match encode(texts) {
+            // One text has ended the parser, and those before it must not be blamed for it.
+            Err(Error::Killed(_)) if texts.len() > 1 => {
+                texts.chunks(1).try_for_each(|one| encode(one).map(|payload| payloads.extend(payload)))
+            }
+            all => all.map(|all| payloads = all),
+        };
+        payloads.resize(texts.len(), Err(ended.err().map(|error| error.to_string()).unwrap_or_default()));
+        payloads
     }
 }

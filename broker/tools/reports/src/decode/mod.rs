@@ -6,6 +6,7 @@
 //! | `catalog`, `cache` | schemas from this cluster's registry or from another one, and how long they are remembered |
 //! | `file` | schemas from files |
 //! | `internal`, `layouts` | the records of Kafka's internal topics; pure |
+//! | `waiting` | records that are collected to be decoded together |
 //! | `encode` | JSON to records, for `produce --schema` |
 //!
 //! A decoder never fails as a whole: each key and value gets a [`Reading`], which may be the reason why it stays bytes.
@@ -17,6 +18,7 @@ mod file;
 mod internal;
 mod layouts;
 mod plan;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,6 +35,7 @@ pub use self::catalog::{Catalog, other_registry};
 pub use self::file::SchemaFile;
 use self::plan::Plan;
 pub use self::plan::{Form, is_binary};
+pub use self::waiting::Waiting;
 use crate::client::records::Fetched;
 pub use coreline_schema::frame::SchemaId;
 
@@ -340,6 +343,10 @@ impl Decoder {
         let decode = if self.is_bounded { Parsers::decode_frugally } else { Parsers::decode };
         match self.killed.clone().map_or_else(|| decode(&PARSERS, schema, &payloads, Style::Readable), Err) {
             Ok(texts) => results.extend(indexes.into_iter().zip(texts.into_iter().map(|text| text.map_err(Unresolved::lasting)))),
+            // One record has ended the parser, and the others must not be blamed for it.
+            Err(Error::Killed(_)) if !self.is_bounded && payloads.len() > 1 => {
+                results.extend(indexes.into_iter().zip(payloads).flat_map(|(index, one)| self.parse(schema, vec![(index, Ok(one))])));
+            }
             Err(error) => {
                 let unresolved = Unresolved { why: error.to_string(), is_passing: !matches!(error, Error::Invalid(_)) };
                 self.killed = Some(error).filter(|_| self.is_bounded && unresolved.is_passing);

@@ -84,9 +84,13 @@ pub fn readers(cluster: &mut Cluster, groups: &[Listed], topic: &String) -> Resu
 }
 
 fn survey(cluster: &mut Cluster, groups: &[Listed]) -> Result<Vec<Surveyed>, Failure> {
+    const SHARE_GROUPS_AT_ONCE: usize = 200;
     let mut surveyed = Vec::new();
-    for (described, committed) in cluster.survey(groups)? {
-        let shared = if described.is_share() { cluster.share_standings(&described.group)? } else { BTreeMap::new() };
+    let all = cluster.survey(groups)?;
+    let sharing = Vec::from_iter(all.iter().filter(|(described, _)| described.is_share()).map(|(described, _)| described.group.as_str()));
+    let mut standings = Vec::from_iter(sharing.chunks(SHARE_GROUPS_AT_ONCE).flat_map(|some| cluster.share_standings(some))).into_iter();
+    for (described, committed) in all {
+        let shared = described.is_share().then(|| standings.next()).flatten().transpose()?.unwrap_or_default();
         let offsets = committed.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
         surveyed.push(Surveyed { described, offsets, shared });
     }
