@@ -20,7 +20,7 @@ use coreline_dataplane::shard::node::health;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_health::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Facts, Health, Report, Spared, TAG};
 use coreline_health::latency::samples;
-use coreline_health::{activity, inspect, rack_loss, self_test};
+use coreline_health::{activity, clients, inspect, rack_loss, self_test};
 use coreline_metadata::MetadataImage;
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
@@ -54,6 +54,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     if let Some(question) = request.unknown_tagged_fields.get(&activity::TAG) {
         response = with_field(response, activity::TAG, Box::pin(super::activity::answer(shard, &gate, question)).await);
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&clients::TAG) {
+        response = with_field(response, clients::TAG, Box::pin(super::clients::answer(shard, &gate, ctx.connection.id, question)).await);
     }
     if request.unknown_tagged_fields.contains_key(&coreline_balancer::TAG) {
         response = with_field(response, coreline_balancer::TAG, Box::pin(super::balance::answer(shard, &gate)).await);

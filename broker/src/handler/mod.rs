@@ -18,6 +18,7 @@ pub mod alter_user_scram_credentials;
 pub mod api_versions;
 mod balance;
 pub mod broker_logger;
+mod clients;
 pub(crate) mod config_losses;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;

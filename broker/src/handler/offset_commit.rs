@@ -14,6 +14,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use coreline_coordinator::messages::{CommitAnswer, OffsetCommit, PartitionCommit, TopicCommit};
+use coreline_dataplane::metrics::clients::TopicRef;
 use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
 use coreline_dataplane::shard::Shard;
 use coreline_metadata::MetadataImage;
@@ -53,7 +54,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     if ctx.api_version >= by_id::VERSION {
         let request = codec::decode_own(ctx, &body, by_id::OffsetCommitRequest::decode)?;
         let (group, topics) = asked_by_id(request, &shard.image());
-        return Ok(respond_by_id(commit(shard, ctx, group, topics, |commit| shard.groups.commit(commit)).await));
+        return Ok(respond_by_id(ctx, commit(shard, ctx, group, topics, |commit| shard.groups.commit(commit)).await));
     }
     let request: OffsetCommitRequest = codec::decode(ctx, body)?;
     let (group, topics) = asked(request, ctx.api_version);
@@ -191,7 +192,11 @@ fn respond(outcomes: Outcomes<TopicName>) -> OffsetCommitResponse {
     OffsetCommitResponse::default().with_topics(outcomes.into_iter().map(topic).collect())
 }
 
-pub(super) fn respond_by_id(outcomes: Outcomes<TopicId>) -> Response {
+pub(super) fn respond_by_id(ctx: &RequestContext, outcomes: Outcomes<TopicId>) -> Response {
+    let failed = outcomes.iter().find_map(|(topic, partitions)| Some((*topic, partitions.iter().find(|one| !one.1.is_ok())?.1)));
+    if let Some(((topic, code), api)) = failed.zip(ApiKey::from_code(ctx.api_key)) {
+        ctx.connection.meter.refused(api, code, Some(TopicRef::Id(topic)));
+    }
     let topics = outcomes.into_iter().map(|(topic_id, partitions)| OffsetCommitTopicResponse { topic_id, partitions }).collect();
     Response::Frame(Bytes::from(by_id::OffsetCommitResponse { throttle_time_ms: 0, topics }.encoded(by_id::VERSION)).into())
 }

@@ -33,6 +33,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         shard.groups.streams_heartbeat(StreamsHeartbeat { request, client_id, client_host }).await
     };
     let StreamsAnswer { response, missing_topics, .. } = &mut answer;
+    ctx.connection.meter.refused(ApiKey::StreamsGroupHeartbeat, response.error, None);
     let statuses = response.status.get_or_insert_default();
     statuses.retain(|status| status.code != Status::MISSING_CLIENT_TAGS || ctx.api_version >= 1);
     if let Some(status) = statuses.iter_mut().find(|status| status.code == Status::MISSING_INTERNAL_TOPICS) {

@@ -45,7 +45,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let request = codec::decode_own(ctx, &body, by_id::TxnOffsetCommitRequest::decode)?;
         let (group, topics) = offset_commit::asked_by_id(request.commit, &shard.image());
         let writer = (&*request.transactional_id, producer(request.producer_id.into(), request.producer_epoch));
-        return Ok(offset_commit::respond_by_id(commit(shard, ctx, writer, group, topics).await));
+        return Ok(offset_commit::respond_by_id(ctx, commit(shard, ctx, writer, group, topics).await));
     }
     let request: TxnOffsetCommitRequest = codec::decode(ctx, body)?;
     let topics = request.topics.iter().map(|topic| Asked {

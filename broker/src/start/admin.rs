@@ -2,6 +2,7 @@
 //!
 //! `admin/port.rs` speaks HTTP. Shard 0 makes each page, and queries the other shards over the mesh.
 
+mod clients;
 mod guard;
 mod port;
 mod share_lags;
@@ -175,6 +176,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
     MIGRATION_STUCK.append_head(&mut text);
     text.extend(copies.causes.iter().map(|cause| format!("{}{{cause=\"{}\"}} 1\n", MIGRATION_STUCK.name, cause.label())));
     if scope != Scope::Brief && has_names {
+        text.extend(clients::metrics(shard).await);
         coreline_dataplane::telemetry::render::append(&mut text, &shard.telemetry, coreline_dataplane::time::monotonic_us() / 1000, &sees);
     }
     text

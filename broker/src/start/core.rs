@@ -211,6 +211,7 @@ impl<D: Disk> Core<D> {
             sampling: Default::default(),
             activity: Default::default(),
             inspector: OnceCell::new(),
+            lists_clients: Default::default(),
             other_requests: crate::dispatch::begin_other,
             mesh,
             pulse,

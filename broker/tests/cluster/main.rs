@@ -20,6 +20,7 @@ mod backup_past;
 mod bad_days;
 mod balance;
 mod catch_up;
+mod client_list;
 mod commands;
 mod committed;
 mod copies;

@@ -7,6 +7,7 @@ mod browser;
 #[allow(dead_code)]
 #[path = "../node/security/certificates.rs"]
 mod certificates;
+mod clients;
 mod cluster;
 mod decoding;
 mod denials;

@@ -8,10 +8,12 @@
 //! | `self_test/` | the figures of disks and links, and their outliers |
 //! | `latency/` | the samples of requests, and why they are slow |
 //! | `activity` | the rates of topics, and the history of rates and lags |
+//! | `clients/` | who uses the cluster, and their usual mistakes |
 //! | `lag` | the lag of a group |
 //! | `inspect` | what a running broker adds to a debug bundle |
 
 pub mod activity;
+pub mod clients;
 pub mod health;
 pub mod inspect;
 pub mod lag;

@@ -5,6 +5,7 @@
 //! metrics of topics and groups, `render.rs` writes the Prometheus text format 0.0.4, and `process.rs` reads `/proc`.
 //! `recorder.rs`, `history.rs` and `standstills.rs` keep the samples for `coreline cluster latency`.
 
+pub mod clients;
 pub mod history;
 pub mod limits;
 mod node;

@@ -133,6 +133,7 @@ fn an_open_admin_port_beside_logins_names_nothing() {
         for path in ["/metrics", "/metrics/node", "/metrics/brief"] {
             let (status, text) = broker.http(&format!("GET {path} HTTP/1.1"));
             assert!(status == 200 && text.contains("coreline_cluster_health"), "{path}");
+            assert_eq!(text.contains("client_id="), has_names && path != "/metrics/brief", "{path} with {more:?}");
             assert_eq!(["merger-plans", "\"board\""].map(|name| text.contains(name)), [has_names; 2], "{path} with {more:?}");
         }
         assert_eq!(broker.http("GET /cluster/health HTTP/1.1").1.contains("unwell"), has_names);

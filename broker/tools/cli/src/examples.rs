@@ -121,6 +121,14 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("token list", &["coreline token list", "coreline token list --local coreline-data"]),
     ("token renew", &["coreline token renew \"$TOKEN_ID\" --for 6h"]),
     ("token expire", &["coreline token expire \"$TOKEN_ID\" --in 10m", "coreline token expire \"$TOKEN_ID\""]),
+    (
+        "client list",
+        &[
+            "coreline client list",
+            "coreline client list --topic payments --sort in",
+            "coreline client list --connections --client 'coreline*'",
+        ],
+    ),
     ("quota set", &["coreline quota set --client-id app producer_byte_rate=1048576"]),
     ("quota list", &["coreline quota list", "coreline quota list --client-id app"]),
     ("quota unset", &["coreline quota unset --client-id app producer_byte_rate"]),

@@ -13,7 +13,7 @@
 //! | `template/`, `record_input`, `console_property` | parsing and printing of records and their formats |
 //! | `input`, `csv` | the input of `produce`; rows and fields of CSV |
 //! | `kafka_words` | options of Kafka's own tools |
-//! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
+//! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `clients`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `backup`, `migrate`, `restore`, `tier/` | the arguments and the output of what `coreline_transfer` does |
 //! | `schema/` | the schema registry |
@@ -34,6 +34,7 @@ macro_rules! cells {
 
 mod acl;
 mod backup;
+mod clients;
 mod cluster;
 pub mod completions;
 mod config;
@@ -119,6 +120,9 @@ pub enum ToolCommand {
     Backup(Box<Invocation<backup::BackupCommand>>),
     /// Operate tiered storage: status, verify, restore, claim.
     Tier(Box<Invocation<tier::TierCommand>>),
+    #[command(alias = "clients")]
+    /// See who is connected, and who sends most: list.
+    Client(Invocation<clients::ClientCommand>),
     /// Manage client quotas: list, set, unset.
     Quota(quota::QuotaArgs),
     #[command(alias = "users")]
@@ -153,6 +157,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Migrate(args) => migrate::run(args),
         ToolCommand::Backup(args) => backup::run(args),
         ToolCommand::Tier(args) => tier::run(args),
+        ToolCommand::Client(args) => clients::run(args),
         ToolCommand::Quota(args) => quota::run(args),
         ToolCommand::User(args) => user::run(args),
         ToolCommand::Token(args) => token::run(args),

@@ -14,18 +14,21 @@ pub(crate) enum Section {
     Topics,
     Schemas,
     Groups,
+    Clients,
     Latency,
     Access,
 }
 
 impl Section {
-    const ALL: [Section; 6] = [Section::Overview, Section::Topics, Section::Schemas, Section::Groups, Section::Latency, Section::Access];
+    const ALL: [Section; 7] =
+        [Section::Overview, Section::Topics, Section::Schemas, Section::Groups, Section::Clients, Section::Latency, Section::Access];
 
     pub(crate) fn of(path: &str) -> Section {
         match path.split('/').nth(1).unwrap_or_default() {
             "topics" | "topic" | "records" | "record" => Section::Topics,
             "schemas" | "schema" => Section::Schemas,
             "groups" | "group" => Section::Groups,
+            "clients" => Section::Clients,
             "latency" => Section::Latency,
             "access" => Section::Access,
             _ => Section::Overview,
@@ -39,6 +42,7 @@ impl Section {
             Section::Topics => ("Topics", "/topics", "M3 5h10M16 5h1M3 10h6M12 10h5M3 15h11"),
             Section::Schemas => ("Schemas", "/schemas", "M7 3H5v6l-2 1 2 1v6h2M13 3h2v6l2 1-2 1v6h-2"),
             Section::Groups => ("Groups", "/groups", "M2 10h5M12 5H7v10h5M12 3h5v4h-5zM12 13h5v4h-5z"),
+            Section::Clients => ("Clients", "/clients", "M3 4h14v9H3zM10 13v4M6 17h8"),
             Section::Latency => ("Latency", "/latency", "M2 14h4l3-10 3 12 2-5h4"),
             Section::Access => ("Access", "/access", "M4 9h12v8H4zM7 9V6a3 3 0 0 1 6 0v3M10 12v2"),
         }

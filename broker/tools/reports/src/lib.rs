@@ -5,13 +5,14 @@
 //! | file | owns |
 //! |---|---|
 //! | `embed/` | the connections of the console's users, and the commands that it runs |
-//! | `cluster/`, `group/`, `tier/`, `latency`, `quota`, `rights`, `topic`, `user` | the requests and rows of one subject |
+//! | `cluster/`, `group/`, `tier/`, `clients`, `latency`, `quota`, `rights`, `topic`, `user` | the requests and rows of one subject |
 //! | `decode/`, `record_json` | records with a schema, integers and internal topics as JSON, and back |
 //! | `schema/` | schemas and exports of registries in files |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
 //! | `failure`, `notes` | errors with advice, and remarks beside the output |
 //! | `pattern`, `meter`, `interrupt` | what all tools need: patterns of names, the progress line, and Ctrl-C |
 
+pub mod clients;
 pub mod cluster;
 pub mod coding;
 pub mod decode;

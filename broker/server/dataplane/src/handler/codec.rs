@@ -28,8 +28,9 @@ pub fn decode_own<T>(ctx: &RequestContext, body: &Bytes, decode: fn(&Bytes, i16)
     decode(body, ctx.api_version).map_err(|error| HandlerError::close(format!("malformed request: {error}")))
 }
 
-/// Encodes a response body in the version of its request.
-pub fn encode<T: Encodable>(ctx: &RequestContext, response: &T) -> Result<Response, HandlerError> {
+/// Encodes a response body in the version of its request, and counts its error for the client.
+pub fn encode<T: Encodable + 'static>(ctx: &RequestContext, response: &T) -> Result<Response, HandlerError> {
+    super::errors::count(ctx, response);
     encode_as(api::known_version(ctx.api_key, ctx.api_version), response).map(Response::Frame)
 }
 

@@ -232,7 +232,7 @@ impl Producing {
         ready!(self.resolve(shard, ctx, cx));
         ready!(self.send(shard, ctx, cx))?;
         ready!(self.wait(ctx, cx))?;
-        self.answer(shard, ctx.api_version, cx)
+        self.answer(shard, ctx, cx)
     }
 
     /// Like the functions of the later stages, it is ready at once if its stage is over. It may yield: no other request starts meanwhile.
@@ -252,6 +252,7 @@ impl Producing {
             let Row { index, records, batch } = &mut self.listed.rows[cursor.row];
             *batch = match (*verdict, records.take()) {
                 (Ok(writable), Some(records)) if has_partition(writable, *index) => {
+                    ctx.connection.meter.produced(writable.id, &records);
                     let partition = TopicPartition { topic: writable.id, partition: *index };
                     let owner = if shard.count == 1 { shard.id } else { shard.owners.of(partition) };
                     if owner == shard.id {
@@ -327,7 +328,8 @@ impl Producing {
     }
 
     #[inline]
-    fn answer(&mut self, shard: &Shard, version: i16, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+    fn answer(&mut self, shard: &Shard, ctx: &RequestContext, cx: &mut Context<'_>) -> Poll<Result<(), HandlerError>> {
+        let version = ctx.api_version;
         let Request { stage, options, body, refusals, pace, leaders, .. } = &mut self.request;
         let ProduceStage::Answer { cursor, reply } = stage else { unreachable!("a request is polled after its response was taken") };
         let mut encoder = ProduceEncoder::resume(&mut reply.fields, version);
@@ -345,7 +347,7 @@ impl Producing {
             let is_last = cursor.advance(topic.partitions);
             pace.add(1);
             if let Err(refusal) = &outcome {
-                shard.metrics.error(refusal.error.code());
+                topics::count_refusal(shard, ctx, refusal.error, names, topic);
             }
             if options.acks == Acks::None {
                 let Err(refusal) = outcome else { continue };

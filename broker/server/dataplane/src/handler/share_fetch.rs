@@ -27,6 +27,7 @@ use crate::coordinator::share::session::{Change, PARTITIONS_MAX, Turn};
 use crate::error::HandlerError;
 use crate::limits;
 use crate::metadata::{MetadataImage, feature};
+use crate::metrics::clients::TopicRef;
 use crate::partition::messages::CurrentLeader;
 use crate::planted::planted;
 use crate::request::{Chunk, HandlerResult, RequestContext, Response};
@@ -66,6 +67,7 @@ pub(super) async fn serve(api: ApiKey, shard: &Rc<Shard>, ctx: &RequestContext, 
                 pause(shard, ctx, request.limits.max_wait_ms).await;
             }
             shard.metrics.error(refusal.error.code());
+            ctx.connection.meter.refused(api, refusal.error, None);
             ShareResponse::of(refusal)
         }
     };
@@ -131,9 +133,14 @@ async fn in_session(api: ApiKey, visit: &Visit<'_>, request: ShareRequest, turn:
     let (mut partitions, mut leaders, image) = (Vec::from_iter(rows.0.into_values()), NamedLeaders::default(), shard.image());
     for row in &mut partitions {
         let errors = [row.fetched.error, row.acknowledged.error];
-        errors.iter().for_each(|error| shard.metrics.error(error.code()));
+        for error in errors.into_iter().filter(|error| !error.is_ok()) {
+            shard.metrics.error(error.code());
+            ctx.connection.meter.refused(api, error, Some(TopicRef::Id(row.id.topic)));
+        }
         if !row.records.is_empty() {
-            shard.metrics.fetched(row.id.topic, row.record_bytes() as u64);
+            let bytes = row.record_bytes() as u64;
+            shard.metrics.fetched(row.id.topic, bytes);
+            ctx.connection.meter.fetched(row.id.topic, bytes);
         }
         if errors.iter().any(|error| matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
             && let Some(now) = image.partition(row.id).filter(|now| ![BrokerId::NONE, shard.node_id()].contains(&now.leader))

@@ -101,7 +101,7 @@ mod tests {
             metrics.fetched(topic, 10);
         }
         assert_eq!((metrics.counter(Counter::RecordsAppended), metrics.counter(Counter::BytesFetched)), (9, 30));
-        let traffic = Traffic { bytes_in: 200, records_in: 6, produces: 2, bytes_out: 20, fetches: 2 };
+        let traffic = Traffic { bytes_in: 200, records_in: 6, produces: 2, bytes_out: 20, fetches: 2, refused: 0 };
         assert_eq!(metrics.topics(|topic| topic == kept), [(kept, traffic)]);
         assert_eq!(metrics.topics(|_| true).len(), 1, "a topic that is gone is forgotten");
     }

@@ -401,6 +401,20 @@ specs! {
         CLIENT_METRIC_PUSHES: Counter = "coreline_client_metric_pushes_total",
         /// Data points of pushed metrics that were dropped because a limit was reached.
         CLIENT_METRIC_LEFT_OUT: Counter = "coreline_client_metric_left_out_total",
+        /// Bytes of requests, for the ten heaviest clients.
+        CLIENT_BYTES_IN: Gauge = "coreline_client_bytes_in_per_second",
+        /// Bytes of responses, for the ten heaviest clients.
+        CLIENT_BYTES_OUT: Gauge = "coreline_client_bytes_out_per_second",
+        /// Requests, for the ten clients with most.
+        CLIENT_REQUESTS: Gauge = "coreline_client_requests_per_second",
+        /// Errors, for the ten clients with most.
+        CLIENT_ERRORS: Gauge = "coreline_client_errors_per_second",
+        /// Throttle time per second, for the ten clients with most.
+        CLIENT_THROTTLE: Gauge = "coreline_client_throttle_ratio",
+        /// Open connections, for the ten clients with most.
+        CLIENT_CONNECTIONS: Gauge = "coreline_client_connections",
+        /// Connected clients without a series.
+        CLIENTS_LEFT_OUT: Gauge = "coreline_clients_left_out",
         /// Bytes of record batches appended, by topic.
         TOPIC_BYTES_IN: Counter = "kafka_server_brokertopicmetrics_bytesin_total",
         /// Bytes of record batches in fetch responses, by topic.
@@ -409,6 +423,8 @@ specs! {
         TOPIC_RECORDS_IN: Counter = "kafka_server_brokertopicmetrics_messagesin_total",
         /// Accepted produce requests, by topic; a request for several partitions counts once for each.
         TOPIC_PRODUCES: Counter = "kafka_server_brokertopicmetrics_totalproducerequests_total",
+        /// Refused batches, by topic.
+        TOPIC_REFUSED: Counter = "kafka_server_brokertopicmetrics_failedproducerequests_total",
         /// Completed fetch requests, by topic; a response with several partitions counts once for each.
         TOPIC_FETCHES: Counter = "kafka_server_brokertopicmetrics_totalfetchrequests_total",
         /// Log size of all partitions in bytes, by topic.

@@ -208,6 +208,11 @@ impl ShardMetrics {
         }
     }
 
+    /// Counts a refused batch of a topic that exists.
+    pub(crate) fn refused_for(&self, topic: TopicId) {
+        self.traffic(topic, |traffic| traffic.refused += 1);
+    }
+
     #[inline(never)]
     fn file_traffic(&self, last: Option<(TopicId, Traffic)>) {
         if let Some((topic, traffic)) = last {

@@ -25,6 +25,8 @@ pub struct Traffic {
     pub bytes_out: u64,
     /// Partitions in fetch responses.
     pub fetches: u64,
+    /// Batches that were refused.
+    pub refused: u64,
 }
 
 impl Traffic {
@@ -35,6 +37,7 @@ impl Traffic {
         self.produces += other.produces;
         self.bytes_out += other.bytes_out;
         self.fetches += other.fetches;
+        self.refused += other.refused;
     }
 }
 
@@ -141,11 +144,12 @@ pub struct Shown<'a> {
 type Figure = fn(&Shown<'_>) -> u64;
 
 /// The metrics by topic, each with its value.
-pub const FAMILIES: [(MetricSpec, Figure); 7] = [
+pub const FAMILIES: [(MetricSpec, Figure); 8] = [
     (registry::TOPIC_BYTES_IN, |topic| topic.figures.traffic.bytes_in),
     (registry::TOPIC_BYTES_OUT, |topic| topic.figures.traffic.bytes_out),
     (registry::TOPIC_RECORDS_IN, |topic| topic.figures.traffic.records_in),
     (registry::TOPIC_PRODUCES, |topic| topic.figures.traffic.produces),
+    (registry::TOPIC_REFUSED, |topic| topic.figures.traffic.refused),
     (registry::TOPIC_FETCHES, |topic| topic.figures.traffic.fetches),
     (registry::TOPIC_LOG_BYTES, |topic| topic.figures.log_bytes),
     (registry::TOPIC_PARTITIONS, |topic| topic.partitions as u64),

@@ -17,6 +17,8 @@ use coreline_auth::certificate::Certificate;
 use coreline_health::health::limits::Uses;
 use coreline_reactor::PollableFd;
 use coreline_storage::io::{aligned, descriptors};
+use coreline_wire::TopicId;
+use futures_util::future::LocalBoxFuture;
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 
 use super::connection::{self, Connection};
@@ -28,6 +30,7 @@ use super::transport::Transport;
 use crate::config::{Config, Protocol, Settings};
 use crate::error::Fatal;
 use crate::limits;
+use crate::metrics::clients::ShardClients;
 use crate::metrics::{Counter, Gauge, ShardMetrics};
 use crate::request::{ConnectionState, Principal, affinity};
 use crate::runtime::credits::WakerCell;
@@ -63,6 +66,7 @@ pub struct Net {
     #[allow(clippy::vec_box, reason = "an entry is large, and is not copied when a request takes it")]
     pub(super) spare_entries: RefCell<Vec<Box<super::connection::producing::Entry>>>,
     pub(super) ring_sends: Rc<super::connection::ring_sends::RingSends>,
+    pub(super) clients: super::clients::Clients,
     shard: OnceCell<Weak<Shard>>,
     quota: Arc<ConnectionQuota>,
 }
@@ -82,9 +86,14 @@ impl Net {
             lifecycle: OnceCell::new(),
             ended: WakerCell::default(),
             surplus: Cell::new(0),
+            clients: super::clients::Clients::new(),
             shard: OnceCell::new(),
             quota,
         })
+    }
+
+    pub(super) fn shard(&self) -> Option<Rc<Shard>> {
+        self.shard.get()?.upgrade()
     }
 
     /// Whether a failed handshake or login from this address is to be logged: one a minute is.
@@ -142,9 +151,11 @@ impl Net {
                 some.iter().filter(|_| producers_wait).for_each(|connection| connection.take_back_responses(now));
                 some.iter().for_each(|connection| connection.sweep(now, self.idle_ms));
                 some.iter().for_each(|connection| connection.sweep_reader(&self.metrics));
+                some.iter().for_each(|connection| self.log_refusal(connection.state()));
                 task_queue::reactor_turn().await;
             }
             self.close_most_idle(shard, all);
+            self.sweep_clients().await;
         }
     }
 
@@ -211,6 +222,10 @@ impl Connections for Net {
 
     fn note_uses(&self, uses: &mut Uses) {
         self.quota.note_uses(uses);
+    }
+
+    fn clients(self: Rc<Self>, topic: Option<TopicId>) -> LocalBoxFuture<'static, ShardClients> {
+        Box::pin(async move { self.client_rows(topic).await })
     }
 
     fn observe(&self) {

@@ -155,6 +155,10 @@ impl Connection {
         self.room.wake();
     }
 
+    pub(super) fn state(&self) -> &ConnectionState {
+        &self.state
+    }
+
     fn is_closing(&self) -> bool {
         self.closing.borrow().is_some()
     }
@@ -210,8 +214,10 @@ impl Connection {
     #[inline]
     fn mute(&self, ms: u64) {
         if ms > 0 {
-            let until = time::now() + Duration::from_millis(ms);
-            self.muted_until.set(self.muted_until.get().max(Some(until)));
+            let now = time::now();
+            let (before, until) = (self.muted_until.get().map_or(now, |before| before.max(now)), now + Duration::from_millis(ms));
+            self.state.meter.throttled(until.saturating_duration_since(before).as_millis() as u64);
+            self.muted_until.set(Some(before.max(until)));
         }
     }
 
@@ -273,6 +279,7 @@ pub async fn serve(
 async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer: ReceiveBuffer) {
     let (state, now_us) = (Rc::clone(&connection.state), monotonic_us());
     net.connections.borrow_mut().insert(state.id, Rc::clone(&connection));
+    net.client_arrives(&state);
     let writer = writer::start(&connection);
 
     let mut reader = Reader {
@@ -325,6 +332,7 @@ async fn run(shard: Rc<Shard>, net: Rc<Net>, connection: Rc<Connection>, buffer:
     share::session::disconnected(&reader.shard, state.id);
     writer.cancel().await;
     net.connections.borrow_mut().remove(&state.id);
+    net.client_leaves(&state, true);
     let client_id = reader.client_id.as_deref().unwrap_or("");
     let why = connection.closing.borrow_mut().take();
     match why {

@@ -1,6 +1,7 @@
 //! The network side: `accept -> connection -> (dispatch) -> pipeline -> send`. It handles frames and their order, not their content.
 
 pub mod accept;
+mod clients;
 pub mod connection;
 #[cfg(any(test, debug_assertions))]
 pub mod fuzz_input;

@@ -15,6 +15,7 @@ use super::handles::Handles;
 use super::principal::Principal;
 use crate::config::Protocol;
 use crate::limits::SPARES_MAX;
+use crate::metrics::clients::Meter;
 use crate::quota::shard::{QuotaClient, ResolvedCell};
 use crate::runtime::busy;
 use crate::runtime::parked::parked;
@@ -254,6 +255,8 @@ pub struct ConnectionState {
     pub(crate) written: RefCell<Handles>,
     /// Name and version of the client library, as told by ApiVersions v3 and later.
     pub client_software: RefCell<Option<(String, String)>>,
+    /// What it has sent and received.
+    pub meter: Meter,
     /// The quotas that bind its client.
     pub quotas: ResolvedCell,
     /// The import whose appends the audit log was told of last.
@@ -283,6 +286,7 @@ impl ConnectionState {
             audited_run: Cell::new(0),
             attended_run: RefCell::new(None),
             client_software: RefCell::new(None),
+            meter: Meter::default(),
             quotas: ResolvedCell::default(),
         }
     }
@@ -309,13 +313,13 @@ impl ConnectionState {
         let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
         let audited_run = self.audited_run.clone();
         let attended_run = self.attended_run.clone();
-        let member = self.member.clone();
+        let (member, meter) = (self.member.clone(), self.meter.clone());
         MovingState(Box::new(move || {
             let mut state = ConnectionState::new(id, peer, listener, protocol, principal);
             (state.login, state.login_ends_ms, state.copies_files) = (login, login_ends_ms, copies_files);
             (state.affinity, state.client_software, state.audited_run) = (affinity.into(), software.into(), audited_run);
             state.attended_run = attended_run;
-            state.member = member;
+            (state.member, state.meter) = (member, meter);
             state
         }))
     }

@@ -91,6 +91,8 @@ pub enum ShardRequest {
     Balance,
     /// A step of the self-test, for the metadata shard.
     TestLink(coreline_wire::ids::BrokerId),
+    /// The figures of a shard's clients, perhaps with the bytes of only one topic.
+    Clients(Option<coreline_wire::TopicId>),
     /// The tiered partitions that a shard leads.
     Tiers,
     /// Answered with `Pong` (health check, tests).
@@ -144,6 +146,8 @@ pub enum ShardReply {
     Balance(Option<Box<Status>>),
     /// To `TestLink`.
     LinkTested(Box<Outcome>),
+    /// To `Clients`.
+    Clients(Box<crate::metrics::clients::ShardClients>),
     /// To `Tiers`.
     Tiers(Vec<coreline_tier::report::LedPartition>),
     /// To `Ping`.
@@ -166,7 +170,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
-            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Tiers => Kind::Ordinary,
+            ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Tiers | ShardRequest::Clients(_) => Kind::Ordinary,
             ShardRequest::Balance | ShardRequest::TestLink(_) | ShardRequest::Losses(..) => Kind::Parked,
         }
     }
@@ -181,7 +185,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Partition(_) | ShardRequest::Share(_) => Queue::Fetch,
             ShardRequest::Connection(_) => Queue::Net,
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Losses(..) | ShardRequest::Ping => Queue::Background,
-            ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) => Queue::Background,
+            ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) | ShardRequest::Clients(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) | ShardRequest::TestLink(_) => Queue::Background,
             ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Balance | ShardRequest::Tiers => Queue::Background,
@@ -259,6 +263,9 @@ pub fn serve(shard: Rc<Shard>, request: ShardRequest) -> BoxedFuture<ShardReply>
             ShardRequest::Load(ask) => ShardReply::Load(super::node::load::of_shard(&shard, ask).await),
             ShardRequest::BalanceLog(partition, disk) => ShardReply::LogMoves(shard.partitions.balance_to(partition, disk).await),
             ShardRequest::PassLog(step) => ShardReply::LogMoves(Box::pin(super::node::load::receive_log(&shard, *step)).await),
+            ShardRequest::Clients(topic) => {
+                ShardReply::Clients(sys::uncounted_polls(async { Box::new(Rc::clone(&shard.net).clients(topic).await) }).await)
+            }
             ShardRequest::Tiers => ShardReply::Tiers(shard.partitions.tier_report().await),
             ShardRequest::Balance => ShardReply::Balance(super::node::load::status(&shard).await.map(Box::new)),
             ShardRequest::TestLink(peer) => match &shard.quorum {

@@ -49,6 +49,7 @@ use crate::coordinator::cluster::ClusterChange;
 use crate::coordinator::group::GroupEvent;
 use crate::fetch_session::SessionCache;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Publication};
+use crate::metrics::clients::ShardClients;
 use crate::metrics::{Counter, Gauge, ShardMetrics, ShardSnapshot};
 use crate::partition::append::refusals::RefusedBatches;
 use crate::partition::owners::Owners;
@@ -82,6 +83,8 @@ pub trait Connections {
     fn observe(&self);
     /// Notes how much the node uses of the limits of connections.
     fn note_uses(&self, uses: &mut Uses);
+    /// The figures of its clients; with a topic, their bytes are those of that topic.
+    fn clients(self: Rc<Self>, topic: Option<coreline_wire::TopicId>) -> LocalBoxFuture<'static, ShardClients>;
 }
 
 /// Everything that one core owns.
@@ -159,6 +162,8 @@ pub struct Shard {
     pub lifecycle: Arc<Lifecycle>,
     /// Connections accepted here.
     pub net: Rc<dyn Connections>,
+    /// Held by whoever lists the node's clients, because each list is a copy of the figures of all connections.
+    pub lists_clients: futures_util::lock::Mutex<()>,
     /// Random id of the data directory.
     pub directory_id: [u8; 16],
     /// The data directories.

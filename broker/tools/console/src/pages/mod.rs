@@ -3,6 +3,7 @@
 mod access;
 mod balance;
 mod charts;
+mod clients;
 mod diff;
 mod downloads;
 mod groups;
@@ -50,6 +51,7 @@ pub(crate) fn answer(visit: &mut Visit<'_>) -> Result<Reply, Trouble> {
         "/schema/download" => return schemas::download(visit),
         "/groups" => groups::list,
         "/group" => groups::one,
+        "/clients" => clients::page,
         "/latency" => latency::page,
         "/access" => access::users,
         "/access/acls" => access::acls,

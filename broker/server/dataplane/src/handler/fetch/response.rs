@@ -14,6 +14,7 @@ use super::subscription::Entry;
 use super::{Fetch, FetchStage};
 use crate::fetch_session::{self, FetchContext, FetchOutcome, TopicKey};
 use crate::handler::other_replicas::NamedLeaders;
+use crate::metrics::clients::TopicRef;
 use crate::partition::messages::Fetched;
 use crate::request::reply::Reply;
 use crate::request::{Chunk, RequestContext};
@@ -149,7 +150,9 @@ impl Fetch {
                 encoding.partitions += 1;
                 encoding.bytes += fetched.bytes;
             }
-            shard.metrics.error(fetched.error.code());
+            if !fetched.error.is_ok() {
+                count_error(shard, ctx, fetched.error, &entry.key.0);
+            }
             let fields = partition_response(entry.key.1, fetched, committed_only, version, leaders);
             FetchFields::new(&mut reply.fields, version).before_records(&fields, fetched.records.iter().map(Chunk::len).sum());
             if !fetched.records.is_empty() {
@@ -161,6 +164,7 @@ impl Fetch {
             if encoding.next == encoding.topic_end {
                 FetchFields::new(&mut reply.fields, version).topic_end();
                 if let Some(topic) = encoding.topic.take() {
+                    ctx.connection.meter.fetched(topic, encoding.bytes);
                     shard.metrics.fetched_from(topic, std::mem::take(&mut encoding.partitions), std::mem::take(&mut encoding.bytes));
                 }
             }
@@ -200,6 +204,13 @@ fn name_and_id(topic: &TopicKey) -> (&str, TopicId) {
         TopicKey::Name(name) => (name, TopicId::ZERO),
         TopicKey::Id(id) => ("", *id),
     }
+}
+
+#[cold]
+fn count_error(shard: &Shard, ctx: &RequestContext, code: ErrorCode, topic: &TopicKey) {
+    let (name, id) = name_and_id(topic);
+    shard.metrics.error(code.code());
+    ctx.connection.meter.refused(ApiKey::Fetch, code, Some(TopicRef::of(name, id)));
 }
 
 fn outcome(f: &Fetched) -> FetchOutcome {

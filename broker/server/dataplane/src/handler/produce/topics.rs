@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use coreline_wire::TopicId;
 use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::primitive::readable;
 use coreline_wire::record::BatchHeader;
@@ -10,6 +11,7 @@ use coreline_wire::record::BatchHeader;
 use crate::config::authorization::Mode;
 use crate::handler::listed::ListedTopic;
 use crate::metadata::image::GROUP_OFFSETS_TOPIC;
+use crate::metrics::clients::TopicRef;
 use crate::partition::messages::Produced;
 use crate::request::RequestContext;
 use crate::request::handles::{Handles, Writable};
@@ -74,6 +76,17 @@ pub(super) fn transaction_refusal<'a>(
         Some(id) => gate.refusal(ResourceType::TransactionalId, id),
         None => gate.is_on().then_some(ErrorCode::TransactionalIdAuthorizationFailed),
     }
+}
+
+/// Counts a refused batch by its error, its topic and its client. `names` has the name of the topic.
+#[cold]
+pub(super) fn count_refusal(shard: &Shard, ctx: &RequestContext, code: ErrorCode, names: &[u8], topic: &ListedTopic) {
+    let (image, name) = (shard.image(), readable(&names[topic.name.clone()]));
+    shard.metrics.error(code.code());
+    if let Some(found) = image.live_topic(topic.id).or_else(|| image.topic_by_name(&name)) {
+        shard.metrics.refused_for(found.id);
+    }
+    ctx.connection.meter.refused(ApiKey::Produce, code, Some(TopicRef::of(&name, topic.id)));
 }
 
 /// Whether a client may append to an internal topic. A forged state of transactions would commit or abort those of others.

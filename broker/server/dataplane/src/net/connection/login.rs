@@ -212,7 +212,7 @@ impl Reader {
         Ok((ctx, request))
     }
 
-    fn answer(&self, ctx: &RequestContext, response: &impl Encodable) -> Result<(), Closing> {
+    fn answer(&self, ctx: &RequestContext, response: &(impl Encodable + 'static)) -> Result<(), Closing> {
         let outgoing = codec::encode(ctx, response).and_then(|response| dispatch::outgoing(ctx, response));
         self.send(outgoing.map_err(|error| failed(ctx, &error))?);
         Ok(())

@@ -39,6 +39,7 @@ impl Reader {
         if self.client_id.as_deref().map(str::as_bytes) != client_id {
             self.rename_client(client_id);
         }
+        self.connection.state.meter.request(size_of::<i32>() + frame.len());
         let (socket_stage, arrived_us) = self.arrival(frame.len());
         let now = self.just_read.take().filter(|read| *read == busy::resumed()).unwrap_or_else(time::tick);
         let ctx = RequestContext {
@@ -63,6 +64,7 @@ impl Reader {
     fn rename_client(&mut self, sent: Option<&[u8]>) {
         let client_id = sent.map(readable);
         if self.client_id.as_deref() != client_id.as_deref() {
+            self.net.client_is_named(&self.connection.state, client_id.as_deref().unwrap_or_default());
             self.client_id = client_id.map(Rc::from);
             self.connection.client_id.replace(self.client_id.clone());
         }
@@ -105,6 +107,9 @@ impl Reader {
 
     #[inline(never)]
     fn start_other(&mut self, api: ApiKey, slot: Slot, ctx: RequestContext, body: Bytes, mut held: HeldMemory) -> Result<(), Closing> {
+        if api == ApiKey::Metadata {
+            ctx.connection.meter.metadata_request();
+        }
         let timed = self.shard.quotas.times_requests();
         let charging = timed.then(|| work::Charging::begin(Rc::clone(&ctx.track) as _));
         let begun = catch_unwind(AssertUnwindSafe(|| dispatch::begin_other(&self.shard, api, ctx.clone(), body)));

@@ -212,6 +212,7 @@ impl Connection {
     #[inline(always)]
     fn count_sent(&self, bytes: usize) {
         self.metrics.add(Counter::BytesSent, bytes as u64);
+        self.state.meter.sent(bytes);
         self.pipeline.borrow_mut().sent(bytes);
         self.progress.active_at.set(busy::resumed());
         self.room.wake();

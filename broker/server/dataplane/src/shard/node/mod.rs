@@ -1,6 +1,7 @@
 //! What a node reports of itself: health, load, latency and activity, its cordoned disks and its defaults.
 
 pub mod activity;
+pub mod clients;
 pub mod cordon;
 pub mod defaults;
 pub mod disks;
