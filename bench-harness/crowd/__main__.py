@@ -125,10 +125,11 @@ def many_ids(stage: Stage, options: argparse.Namespace) -> list[bool]:
     for step in range(steps):
         ids = (f"flood-{step:05}-{n:04}" for n in range(IDS_AT_ONCE))
         call(flood[step % len(flood)], [frame(API_VERSIONS, 0, name) for name in ids])
-        call(heavy, [frame(PRODUCE, 3, "stays", body)])
+        # Twice the bytes of the flood. They are no records, which would take memory.
+        call(heavy, [frame(API_VERSIONS, 0, "stays", bytes(30_000))] * 2)
         if (step + 1) % (steps // 10) == 0:
-            rows = listed(stage, node, "--sort=in")["clients"]
-            firsts.append(next(row["client_id"] for row in rows if row["client_id"] != "gone"))
+            ranked = (row["client_id"] for row in listed(stage, node, "--sort=in")["clients"])
+            firsts.append(next(name for name in ranked if name != "gone"))
             memory_mib.append(round(node.memory_mib("RssAnon")))
     gone = listed(stage, node, "--client=gone")["clients"]
     stage.end_all()

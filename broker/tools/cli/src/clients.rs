@@ -19,7 +19,7 @@ pub(crate) enum ClientCommand {
     /// List the clients, heaviest first, and their usual mistakes. Those that have gone stay for 15 minutes.
     ///
     /// A row has all connections with one user, client id and host. Rates and records in a batch are those of the last 15 to 30 s. Closed
-    /// connections, throttle time and errors count from the client's first connection.
+    /// connections, throttle time and errors count from the client's first connection. Brief clients with numbered ids share a row.
     List(ListArgs),
 }
 
@@ -92,7 +92,8 @@ fn print(out: &mut Out, found: &List, question: &Question) -> Result<(), Failure
         out.line(&format!("and {}; --json lists them", count(found.mistakes.len() - MISTAKES_SHOWN, "further mistake")))?;
     }
     let of_topic = question.topic.as_ref().filter(|_| !found.clients.is_empty());
-    let of_topic = of_topic.map(|topic| format!("IN/S and OUT/S are those of topic '{topic}', and the other figures those of all topics."));
+    let of_topic =
+        of_topic.map(|topic| format!("IN/S and OUT/S are those of topic '{topic}', the rest those of the connections that use it."));
     for (place, note) in of_topic.iter().chain(&found.notes).enumerate() {
         if place == 0 {
             out.line("")?;

@@ -102,7 +102,10 @@ fn words(kind: MistakeKind, client: &Client) -> (String, &'static str) {
             "remove the cause of that error, or stop the client; `coreline cluster health` shows causes in the cluster",
         ),
         MistakeKind::OverQuota => (
-            format!("exceeds a quota, which has just held it back for {}", show_us(recent.throttle_ms.saturating_mul(1_000))),
+            format!(
+                "exceeds a quota, which has just held its connections back for {} in all",
+                show_us(recent.throttle_ms.saturating_mul(1_000))
+            ),
             "slow it down, or raise the quota; see `coreline quota list`",
         ),
     }

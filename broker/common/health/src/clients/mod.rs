@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `counts` | what is counted of a client |
 //! | `client` | one row, and how the rows of a client add up |
+//! | `series` | brief clients with numbered ids |
 //! | `mistake` | what clients often do wrong |
 
 mod client;
 mod counts;
 mod mistake;
+mod series;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use client::{Client, Connection, LastError, TOPICS_NAMED, add_up};
 pub use counts::Counts;
 pub use mistake::{Mistake, MistakeKind};
+pub use series::join_series;
 
 use crate::latency::Missing;
 
@@ -147,7 +150,11 @@ pub struct List {
 impl List {
     /// Adds up the answers of the nodes. `show_time` writes a time in milliseconds since 1970.
     pub fn of(nodes: Vec<NodeClients>, missing: Vec<Missing>, question: &Question, show_time: impl Fn(i64) -> String) -> List {
-        let notes = nodes.iter().flat_map(|node| notes(node, question, &show_time)).collect();
+        let mut notes = Vec::from_iter(nodes.iter().flat_map(|node| notes(node, question)));
+        let starts = Vec::from_iter(nodes.iter().filter_map(|node| Some(format!("node {} at {}", node.node, show_time(node.started_ms?)))));
+        if !starts.is_empty() && !question.by_connection {
+            notes.push(format!("The clients before these starts are not known: {}.", starts.join(", ")));
+        }
         let most = nodes.iter().map(|node| node.clients.len().saturating_add(node.left_out)).max().unwrap_or(0);
         let mut clients = add_up(nodes.into_iter().flat_map(|node| node.clients).collect());
         clients.sort_unstable_by(|a, b| question.order.compare(a, b));
@@ -158,7 +165,7 @@ impl List {
     }
 }
 
-fn notes(answer: &NodeClients, question: &Question, show_time: impl Fn(i64) -> String) -> Vec<String> {
+fn notes(answer: &NodeClients, question: &Question) -> Vec<String> {
     let NodeClients { node, left_out, undecided, .. } = answer;
     let silent = |shard| format!("The connections of node {node}, shard {shard} are not known: it does not respond.");
     let mut notes = Vec::from_iter(answer.silent_shards.iter().map(silent));
@@ -174,6 +181,5 @@ fn notes(answer: &NodeClients, question: &Question, show_time: impl Fn(i64) -> S
     if answer.has_forgotten {
         notes.push(format!("More clients have left node {node} than it keeps, so it has forgotten the lightest of those."));
     }
-    notes.extend(answer.started_ms.map(|ms| format!("The clients of node {node} before its start at {} are not known.", show_time(ms))));
     notes
 }

@@ -82,3 +82,16 @@ fn a_break_ends_a_series_of_errors_in_whatever_order_they_are_added() {
         }
     }
 }
+
+#[test]
+fn brief_clients_with_numbered_ids_are_one_row_and_all_others_keep_their_names() {
+    let once = Counts { requests: 5, batches: 1, records: 1, closed_connections: 2, ..Counts::default() };
+    let gone = |id: String, recent| Client { connections: 0, ..client(&id, 1, recent) };
+    let ids = (0..12).flat_map(|n| [format!("producer-{n}"), format!("app-{:x}1f-77", n + 5), format!("node{n}")]);
+    let mut all = Vec::from_iter(ids.chain(["few-1".into(), "few-2".into()]).map(|id| gone(id, once)));
+    all.extend([client("producer-98", 1, once), gone("producer-99".into(), Counts { bytes_out: 1 << 30, ..once })]);
+    let list = list(vec![join_series(all)], &Question { rows: 20, order: Order::Name, ..Question::default() });
+    let ids = Vec::from_iter(list.clients.iter().map(|client| &*client.client_id));
+    assert_eq!(ids, ["app-*", "few-1", "few-2", "node*", "producer-*", "producer-98", "producer-99"]);
+    assert_eq!(Vec::from_iter(list.mistakes.iter().map(|one| &*one.client_id)), ["app-*", "node*", "producer-*"]);
+}

@@ -61,7 +61,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         }
         p.muted {
             "Rates are those of the last 15 to 30 s. Clients that have gone stay for 15 minutes."
-            @if question.topic.is_some() { " Bytes are those of this topic, and the other figures those of all topics." }
+            @if question.topic.is_some() { " Bytes are those of this topic, and the rest those of the connections that use it." }
             @for note in &found.notes { " " (note) }
         }
         (command(&line.shown()))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_health::clients::{Client, Connection, KEPT_MS, LastError, NodeClients, Question, add_up};
+use coreline_health::clients::{Client, Connection, KEPT_MS, LastError, NodeClients, Question, add_up, join_series};
 use coreline_wire::TopicId;
 use futures_util::future::join_all;
 
@@ -75,7 +75,7 @@ impl Gathered {
                 }
             }
         }
-        answer.clients = add_up(rows);
+        answer.clients = join_series(add_up(rows));
         for client in &mut answer.clients {
             // The rates of a new client would otherwise take half a minute to rise to the truth.
             let age_ms = (self.now_ms.1 - client.since_ms).unsigned_abs();
