@@ -177,7 +177,7 @@ fn cut(text: &str, chars: usize) -> &str {
 /// The audit log has logins and rights, and every change of a leader or a coordinator sends all its clients elsewhere.
 fn is_worth_a_line(code: ErrorCode) -> bool {
     use ErrorCode::*;
-    let is_audited = code.name().ends_with("_AUTHORIZATION_FAILED") || code == SaslAuthenticationFailed;
+    let is_audited = code.name().ends_with("_AUTHORIZATION_FAILED") || code.name().contains("SASL");
     let of_leader = matches!(code, NotLeaderOrFollower | LeaderNotAvailable | FencedLeaderEpoch | UnknownLeaderEpoch | OffsetNotAvailable);
     !(is_audited || of_leader || matches!(code, NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress))
 }
