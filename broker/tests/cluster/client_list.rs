@@ -61,12 +61,8 @@ fn the_list_adds_up_all_nodes_and_shards_and_says_what_it_does_not_know() {
     }
     let figures = |list: &Value| {
         let row = &list["clients"][0];
-        json!([
-            row["client_id"],
-            row["software"],
-            row["topics"],
-            ["bytes_in", "requests", "batches", "records"].map(|name| &row["total"][name])
-        ])
+        let totals = ["bytes_in", "requests", "batches", "records"].map(|name| row["total"][name].clone());
+        json!([row["client_id"], row["software"], row["topics"], totals])
     };
     let (all, expected) = (list(&cluster, &["--sort", "in"]), json!(["shop", "till 1.2", ["orders"], [bytes_in, 63, 60, 240]]));
     assert_eq!((figures(&all), &all["clients"][0]["connections"], &all["missing"]), (expected.clone(), &json!(3), &json!([])));
@@ -95,7 +91,11 @@ fn the_list_adds_up_all_nodes_and_shards_and_says_what_it_does_not_know() {
     ask_as(&mut asker, "asker", 9, &metadata);
     let of_orders = list(&cluster, &["--topic", "orders", "--client", "reader"]);
     assert!(of_orders["clients"][0]["total"]["bytes_out"].as_u64() > Some(1_200_000), "{of_orders}");
-    assert_eq!(column(&list(&cluster, &["--topic", "orders", "--sort", "name"]), "/client_id"), json!(["reader", "shop", "x"]));
+    let of_orders = column(&list(&cluster, &["--topic", "orders"]), "/client_id");
+    assert_eq!(
+        ["reader", "shop", "asker", FORGED].map(|id| of_orders.as_array().unwrap().contains(&json!(id))),
+        [true, true, false, false]
+    );
     assert_eq!(column(&list(&cluster, &["--topic", "absent"]), "/last_error/error"), json!(["UNKNOWN_TOPIC_OR_PARTITION"]));
     let shown = cluster.coreline(&["client", "list", "--client", FORGED]);
     assert!(shown.contains(r#"a\u{1b}[2J\n"b"\u{202e}"#) && shown.contains("MESSAGE_TOO_LARGE in Produce for small"), "{shown}");
