@@ -20,7 +20,7 @@ use coreline_dataplane::shard::node::health;
 use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest};
 use coreline_health::health::{ASK_CALLER, ASK_HEALTH, ASK_SPARED, Answer, Caller, Facts, Health, Report, Spared, TAG};
 use coreline_health::latency::samples;
-use coreline_health::{activity, clients, inspect, rack_loss, self_test};
+use coreline_health::{activity, clients, explain, inspect, rack_loss, self_test};
 use coreline_metadata::MetadataImage;
 use coreline_wire::acl::{CLUSTER_NAME, EVERYBODY, ResourceType, WILDCARD};
 use coreline_wire::error_code::ErrorCode;
@@ -63,6 +63,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     }
     if let Some(question) = request.unknown_tagged_fields.get(&coreline_tier::report::TAG) {
         response = with_field(response, coreline_tier::report::TAG, Box::pin(super::tier::answer(shard, &gate, question)).await);
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&explain::log::TAG) {
+        response = with_field(response, explain::log::TAG, Box::pin(super::slow_requests::answer(shard, &gate, question)).await);
     }
     if let Some(question) = request.unknown_tagged_fields.get(&rack_loss::TAG) {
         response = with_field(response, rack_loss::TAG, Box::pin(super::rack_loss::answer(shard, &gate, question)).await);

@@ -12,7 +12,7 @@ use coreline_wire::error_code::ErrorCode;
 
 use super::describe_cluster::{Field, check_describes, encoded, hidden};
 
-const QUESTION_BYTES_MAX: usize = 2048;
+pub(super) const QUESTION_BYTES_MAX: usize = 2048;
 
 pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> Field {
     check_describes(gate)?;
@@ -34,7 +34,7 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> F
     Ok(encoded(samples).await)
 }
 
-async fn check(shard: &Shard, gate: &Gate<'_>, scope: &Scope) -> Result<(), (ErrorCode, String)> {
+pub(super) async fn check(shard: &Shard, gate: &Gate<'_>, scope: &Scope) -> Result<(), (ErrorCode, String)> {
     let image = shard.image();
     let refused = |why: &str| Err((ErrorCode::TopicAuthorizationFailed, why.to_owned()));
     match &scope.topic {

@@ -81,6 +81,7 @@ mod self_test;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
 mod share_offsets;
+mod slow_requests;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod sync_group;

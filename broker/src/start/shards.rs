@@ -23,7 +23,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use coreline_dataplane::error::{Fatal, judge_storage, no_randomness, panic_text};
-use coreline_dataplane::metrics::ShardMetrics;
+use coreline_dataplane::metrics::{ShardMetrics, slow_log};
 use coreline_dataplane::net::accept::{self, BoundListener, Entrance, Net};
 use coreline_dataplane::net::quota::{ConnectionLimits, ConnectionQuota};
 use coreline_dataplane::net::{operator, read_ahead};
@@ -39,7 +39,7 @@ use coreline_dataplane::security::oauth::Providers;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::lifecycle::{Event, Lifecycle, Phase};
 use coreline_dataplane::shard::messages::{ShardReply, ShardRequest};
-use coreline_dataplane::shard::node::latency;
+use coreline_dataplane::shard::node::{latency, slow_requests};
 use coreline_dataplane::tls::Certificates;
 use coreline_dataplane::{limits, random, record_path, sys, time};
 use coreline_metadata::Endpoint;
@@ -105,6 +105,7 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
     let boot_id = if config.is_clustered() { boot_id() } else { [0; 16] };
 
     certificates.watch().map_err(|error| Fatal::new(format!("cannot start the thread for certificates: {error}")))?;
+    slow_log::start(dirs.first()).map_err(|error| Fatal::new(format!("cannot start the thread for slow requests: {error}")))?;
     let threads = usize::try_from(config.read_ahead_threads).unwrap_or(1);
     read_ahead::start(threads, u64::try_from(config.read_ahead_bytes).unwrap_or(0))
         .map_err(|error| Fatal::new(format!("cannot start the read-ahead threads: {error}")))?;
@@ -185,6 +186,8 @@ pub fn run(config: Arc<Config>, read_again: impl Fn() -> Result<Config, String>)
         // Panics were already reported as events.
         let _ = thread.join();
     }
+    pulses.iter().take(1).for_each(|pulse| pulse.standstills().settle());
+    slow_log::finish();
     tracing::info!("stopped");
     Ok(())
 }
@@ -430,6 +433,7 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
 
     let mut accepting = accept::start(&shard, &net, listeners, limits::CONNECTIONS_PER_SECOND);
     accepting.push(task_queue::spawn(Queue::Background, "latency_samples", latency::take_samples(Rc::clone(&shard))));
+    accepting.push(task_queue::spawn(Queue::Background, "latency_samples", slow_requests::run(Rc::clone(&shard))));
     if id == ShardId::METADATA {
         accepting.push(task_queue::spawn(Queue::Background, "metrics_trends", admin::record_trends(Rc::clone(&shard))));
     }
@@ -445,12 +449,14 @@ async fn shard_main(setup: Setup) -> Result<(), Fatal> {
     let _tidying = Crew::current().map(|_| task_queue::spawn(Queue::Background, "maintenance", give_back_after_start()));
 
     core.until_stopped().await;
+    let stopped_ms = time::now_ms();
     for task in accepting {
         task.cancel().await;
     }
     following.cancel().await;
     core.drain();
     net.drain(Duration::from_millis(u64::try_from(config.shutdown_drain_ms).unwrap_or(0))).await;
+    slow_requests::end(&shard, stopped_ms);
     sweeping.cancel().await;
     core.close().await?;
     if let Some(admin) = admin {

@@ -26,6 +26,7 @@ mod committed;
 mod copies;
 mod disks;
 mod distance;
+mod explain;
 mod failover;
 mod growth;
 mod identity;

@@ -38,6 +38,7 @@ fn a_person_finds_a_record_resets_a_group_and_learns_the_slow_stage() {
     node.run(r"produce events -f %v\n", [records.as_bytes(), b"\xff\0<b>\n"].concat());
     let group = "<img src=x onerror=alert(1)>";
     cli::run(CORELINE, node.broker.addr, &["group", "reset", group, "--to=earliest", "--topic=events", "--execute"], "").ok();
+    cli::run(CORELINE, node.broker.addr, &["produce", "late", "--create", "-X", &format!("client.id={group}")], "x\n").ok();
     let id = register_order(&node, "sales-value");
     let note = format!(r#",{{"name":"note","type":"string","default":"","doc":"{group}"}}]}}"#);
     node.register("sales-value", SchemaType::Avro, &ORDER.replace("]}", &note), &[("City", "city")]);

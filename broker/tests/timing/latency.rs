@@ -175,7 +175,8 @@ fn the_samples_need_rights_and_wrong_questions_get_clear_answers() {
     produce(&mut stream, "victim", "hit", 1);
     produce(&mut stream, "by\u{1b}stander", "calm", 1);
     node.run("cluster latency --last 1h").fails(2, "at most 15m");
-    node.run("cluster latency --until -1h").fails(2, "not within the last 15 minutes");
+    let before_the_start = node.run("cluster latency --until -1h").ok();
+    assert!(before_the_start.contains("is not known") && !before_the_start.contains("0 requests"), "{before_the_start}");
     node.run("cluster latency --node 9").fails(1, "not in this cluster");
     let mut asked = |tag| ask(&mut stream, 1, &DescribeClusterRequest::default().with_unknown_tagged_field(tag, "{".into()));
     assert!(asked(samples::TAG).error_message.unwrap().starts_with("invalid window"));

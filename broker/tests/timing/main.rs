@@ -6,6 +6,7 @@ mod allocations;
 mod causes;
 mod contention;
 mod counts;
+mod explain;
 mod latency;
 mod quotas;
 mod storm;

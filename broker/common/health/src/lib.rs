@@ -7,6 +7,7 @@
 //! | `rack_loss` | what the loss of a rack would do |
 //! | `self_test/` | the figures of disks and links, and their outliers |
 //! | `latency/` | the samples of requests, and why they are slow |
+//! | `explain/` | the log of slow requests, and why a record was late |
 //! | `activity` | the rates of topics, and the history of rates and lags |
 //! | `clients/` | who uses the cluster, and their usual mistakes |
 //! | `lag` | the lag of a group |
@@ -14,6 +15,7 @@
 
 pub mod activity;
 pub mod clients;
+pub mod explain;
 pub mod health;
 pub mod inspect;
 pub mod lag;

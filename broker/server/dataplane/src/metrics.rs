@@ -3,7 +3,7 @@
 //!
 //! Memory is limited: fixed arrays, one histogram per (API, stage) that occurs, and one row per topic with traffic. `topics.rs` aggregates
 //! metrics of topics and groups, `render.rs` writes the Prometheus text format 0.0.4, and `process.rs` reads `/proc`.
-//! `recorder.rs`, `history.rs` and `standstills.rs` keep the samples for `coreline cluster latency`.
+//! `recorder.rs`, `history.rs` and `standstills.rs` keep the samples for `coreline cluster latency`, and `slow_log/` the slow requests.
 
 pub mod clients;
 pub mod history;
@@ -15,6 +15,7 @@ pub mod recorder;
 pub mod registry;
 pub mod render;
 pub mod shard;
+pub mod slow_log;
 mod spec;
 pub mod standstills;
 pub mod topics;

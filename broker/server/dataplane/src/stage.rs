@@ -196,6 +196,12 @@ impl StageStamps {
         self.total_us().saturating_sub(u64::from(self.spent_us(Stage::Park))) + u64::from(self.spent_us(Stage::Throttle))
     }
 
+    /// Whether a quota intends most of its time.
+    #[inline]
+    pub(crate) fn is_mostly_throttled(&self) -> bool {
+        self.spent_us(Stage::Throttle) > 0 && 2 * u64::from(self.spent_us(Stage::Throttle)) > self.active_us()
+    }
+
     /// Time of the last mark, on the clock of `start`.
     pub(crate) fn last_us(&self) -> u64 {
         self.last_us

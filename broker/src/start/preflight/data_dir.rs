@@ -18,7 +18,7 @@ use nix::unistd::{AccessFlags, User, access, geteuid};
 use super::kept_paths;
 
 /// Files that Coreline creates before it writes the directory's identity (`storage/FORMAT.md`), and the ballast file of `coreline-tune`.
-const OURS: [&str; 14] = [
+const OURS: [&str; 15] = [
     "lock",
     coreline_client::local::SOCKET_NAME,
     "journal",
@@ -32,6 +32,7 @@ const OURS: [&str; 14] = [
     "disks.new",
     "moving",
     "ballast",
+    coreline_dataplane::metrics::slow_log::FOLDER,
     TRIAL,
 ];
 /// Files that file systems and tools create in otherwise empty directories.

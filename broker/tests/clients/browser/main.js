@@ -249,8 +249,21 @@ async function explainLatency() {
   await look('latency-of-topic');
 }
 
+async function explainRecord() {
+  await page.goto('/records?topic=events');
+  await page.locator('.open').first().press('Enter');
+  await page.getByRole('link', { name: 'Why was it late?' }).press('Enter');
+  const said = page.locator('.opened').getByLabel('Where its time went');
+  assert.match((await said.textContent()) ?? '', /events:0@\d+ waited .* for the disk of node 1.*device_write/);
+  await page.goto('/record?topic=late&partition=0&offset=0');
+  await follow('link', 'Why was it late?');
+  await sees(`client '${MARKUP}'`);
+  await sees('coreline explain');
+  await look('explanation');
+}
+
 try {
-  for (const step of [logIn, createAndProduce, search, searchOnAndStop, readSchemas, sortAndVisitNode, resetAndDelete, undelete, explainLatency]) {
+  for (const step of [logIn, createAndProduce, search, searchOnAndStop, readSchemas, sortAndVisitNode, resetAndDelete, undelete, explainLatency, explainRecord]) {
     await step();
   }
   await page.goto('/access/acls');

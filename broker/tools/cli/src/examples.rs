@@ -151,6 +151,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
     ("cluster quorum", &["coreline cluster quorum"]),
     ("cluster logdirs", &["coreline cluster logdirs", "coreline cluster logdirs --topic payments --partitions"]),
     ("cluster latency", &["coreline cluster latency", "coreline cluster latency --api produce --last 30s --until -2m"]),
+    ("explain", &["coreline explain prices:0@0", "coreline explain --at '10:32:07 local' --client shop --late 800ms"]),
     ("ready", &["coreline ready", "coreline ready node2:9644"]),
     ("cluster health", &["coreline cluster health && echo well", "coreline cluster health --wait=5m"]),
     ("cluster self-test", &["coreline cluster self-test --yes"]),

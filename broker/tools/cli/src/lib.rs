@@ -17,6 +17,7 @@
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
 //! | `backup`, `migrate`, `restore`, `tier/` | the arguments and the output of what `coreline_transfer` does |
 //! | `schema/` | the schema registry |
+//! | `explain` | why a record was late |
 //! | `ready` | the health check of a container |
 //! | `inspect` | what a running broker adds to a debug bundle |
 //! | `outcome` | the result of each item that a command changes |
@@ -42,6 +43,7 @@ mod console_property;
 mod consume;
 mod csv;
 pub mod examples;
+mod explain;
 mod group;
 pub mod help;
 pub mod hosted;
@@ -97,6 +99,8 @@ pub enum ToolCommand {
     Topic(Invocation<topic::TopicCommand>),
     /// Inspect and operate the cluster: health, nodes, drain, decommission, move, balance.
     Cluster(Invocation<cluster::ClusterCommand>),
+    /// Say why a record was late, or the requests of a client at some time.
+    Explain(Box<explain::ExplainArgs>),
     /// Ask whether one node is ready, as a container's health check. Exit code 1 if it is not.
     Ready(ready::ReadyArgs),
     /// Send records to a topic, from standard input, a file or the command line.
@@ -147,6 +151,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
     match command {
         ToolCommand::Topic(args) => topic::run(args),
         ToolCommand::Cluster(args) => cluster::run(args),
+        ToolCommand::Explain(args) => explain::run(args),
         ToolCommand::Ready(args) => ready::run(args),
         ToolCommand::Produce(args) => produce::run(args),
         ToolCommand::Consume(args) => consume::run(args),

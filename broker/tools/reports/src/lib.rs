@@ -5,7 +5,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `embed/` | the connections of the console's users, and the commands that it runs |
-//! | `cluster/`, `group/`, `tier/`, `clients`, `latency`, `quota`, `rights`, `topic`, `user` | the requests and rows of one subject |
+//! | `cluster/`, `group/`, `tier/`, `clients`, `explain`, `latency`, `quota`, `rights`, `topic`, `user` | the requests and rows of one subject |
 //! | `decode/`, `record_json` | records with a schema, integers and internal topics as JSON, and back |
 //! | `schema/` | schemas and exports of registries in files |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
@@ -17,6 +17,7 @@ pub mod cluster;
 pub mod coding;
 pub mod decode;
 pub mod embed;
+pub mod explain;
 pub mod failure;
 pub mod group;
 pub mod interrupt;

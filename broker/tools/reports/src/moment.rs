@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use coreline_text::dates::CalendarTime;
 pub use coreline_text::dates::show_time;
+use coreline_text::dates::{self, CalendarTime};
 pub use coreline_text::figures::show_bytes;
 use coreline_text::units::{self, DurationError};
+
+const DAY_MS: i64 = 86_400_000;
 
 /// Parses a duration with units, or in the form of Kafka's tools, `P1DT2H`. A number without a unit is in seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -36,6 +38,22 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     }
     let at = CalendarTime::parse(text).ok_or_else(wrong)?.unix_ms();
     at.ok_or_else(|| format!("'{text}' does not exist: clocks are set forward at that time"))
+}
+
+/// The same for a question about the past, in which a time of day without a date is the last such time. Says if it is read as UTC.
+pub fn parse_past_time(text: &str, now_ms: i64) -> Result<i64, String> {
+    let on_day = |days: i64| CalendarTime::parse(&format!("{}T{text}", dates::utc(now_ms + days * DAY_MS, "%F")?));
+    let Some(today) = on_day(0) else {
+        say_zone(text);
+        return parse_time(text, now_ms);
+    };
+    // The date in another zone may be ahead, and so may a clock by a little.
+    let at_ms = (-2..=1).filter_map(|days| on_day(days)?.unix_ms()).filter(|ms| *ms <= now_ms + 60_000).max();
+    let at_ms = at_ms.ok_or_else(|| format!("'{text}' needs a date"))?;
+    if !today.has_zone() {
+        crate::notes::note(format!("'{text}' is read as {}; use '{text} local' for local time", show_time(at_ms)));
+    }
+    Ok(at_ms)
 }
 
 /// The note for a time without a zone, alone or in a range of offsets (`@2026-11-22:end`).
@@ -113,6 +131,15 @@ mod tests {
             assert_eq!(note.is_some(), wanted.is_some(), "{text}: {note:?}");
             assert!(note.is_none_or(|note| note.contains(&format!("'{} local'", wanted.unwrap_or_default()))), "{text}");
         }
+    }
+
+    #[test]
+    fn a_time_of_day_is_the_last_one() {
+        let now = 1_763_805_600_000;
+        for (text, minutes_ago) in [("09:30:00Z", 30), ("10:00", 0), ("10:30", 1_410), ("23:30+14:00", 30), ("-5m", 5)] {
+            assert_eq!(parse_past_time(text, now), Ok(now - minutes_ago * 60_000), "{text}");
+        }
+        assert!(parse_past_time("25:00", now).is_err());
     }
 
     #[test]

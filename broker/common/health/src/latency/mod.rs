@@ -15,7 +15,7 @@ mod notes;
 mod objective;
 mod report;
 pub mod samples;
-mod standstill;
+pub(crate) mod standstill;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -43,6 +43,37 @@ impl Samples {
     pub fn counted_since_ms(&self) -> Option<i64> {
         self.nodes.iter().filter(|node| node.scoped.is_some() && node.started_ms > node.from_ms).map(|node| node.started_ms).max()
     }
+
+    /// The nodes whose samples begin after the start of the window.
+    pub fn not_known(&self) -> Vec<NotKnown> {
+        let late = self.nodes.iter().filter(|node| node.started_ms > node.from_ms);
+        late.map(|node| NotKnown { node: node.node, before_ms: node.started_ms, is_whole: node.started_ms >= node.until_ms }).collect()
+    }
+
+    /// A node answers for the oldest time that it has, if it was asked for an older one. This takes that back.
+    pub fn keep_to(&mut self, from_ms: i64, until_ms: i64) {
+        for node in &mut self.nodes {
+            node.started_ms = node.started_ms.max(if node.from_ms > from_ms { node.from_ms } else { i64::MIN });
+            node.from_ms = from_ms;
+            if node.started_ms >= until_ms {
+                (node.until_ms, node.intervals, node.shards, node.slowest) = (until_ms, Vec::new(), Vec::new(), Vec::new());
+                node.standstills.iter_mut().for_each(Vec::clear);
+                node.scoped.iter_mut().for_each(|scoped| scoped.earlier.retain(|request| request.at_ms < until_ms));
+            }
+        }
+    }
+}
+
+/// A node that has no samples of the start of a window: it has started since, has let them go, or did not count that scope yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct NotKnown {
+    /// Its id.
+    pub node: i32,
+    /// Where its samples begin.
+    pub before_ms: i64,
+    /// That is after the window.
+    #[serde(skip)]
+    pub is_whole: bool,
 }
 
 /// A node without samples.

@@ -3,9 +3,10 @@
 use serde::Serialize;
 
 use super::bands::Percentiles;
+use super::report::SlowRow;
 use super::samples::{Api, NodeSamples};
 use super::standstill::{StandstillRow, TAIL_SHARE, served_us};
-use super::verdict::Verdict;
+use super::verdict::{Cause, Verdict};
 use super::{show_share, show_us};
 
 /// A node was slow for a much larger share of the time than of its requests.
@@ -68,8 +69,16 @@ pub(super) fn notes(nodes: &[NodeSamples], verdict: &Verdict, held_back: Option<
     held_back.map(|held| held.sentence.clone()).into_iter().chain(others).chain(older_nodes(nodes)).collect()
 }
 
+/// Delays that a quota intends are often the longest, so the slowest of the other requests gets a sentence.
+pub(super) fn beside_quota(verdict: &Verdict, slowest: &[SlowRow]) -> Option<String> {
+    let other = slowest.iter().find(|row| !row.request.is_mostly_throttled() && row.request.total_us >= NOTABLE_US);
+    let other = other.filter(|_| verdict.cause == Cause::Quota)?;
+    let (took, cause) = (show_us(other.request.total_us), other.stages.first()?.cause.words());
+    Some(format!("Apart from quotas, the slowest request took {took} on node {}, mostly waiting for {cause}.", other.node))
+}
+
 /// A shorter standstill that is not the verdict is only in the JSON.
-const NOTABLE_US: u64 = 50_000;
+pub(super) const NOTABLE_US: u64 = 50_000;
 const NOTABLE_MAX: usize = 3;
 
 /// A sentence on the nodes that lack the newer figures, if there are any.

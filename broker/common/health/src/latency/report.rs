@@ -1,16 +1,19 @@
 //! `Report`: the latency of one API over all nodes, with heat map, stacks, shards and the slowest requests. Pure.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use serde::Serialize;
 
 use super::Samples;
 use super::bands::{Counts, Percentiles, Stack, StageShare, shares};
-use super::notes::{self, HeldBack};
+use super::notes::{self, HeldBack, NOTABLE_US};
 use super::objective;
-use super::samples::{Api, BANDS, BOUNDS_US, Band, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, SlowRequest};
+use super::samples::{Api, BANDS, BOUNDS_US, Band, INTERVAL_MS, KEPT_MS, NodeSamples, Pause, Scope, SlowRequest};
 use super::standstill::{self, StandstillRow};
 use super::verdict::{self, Verdict};
+use crate::explain::Logs;
+use crate::explain::log::{Entry, Kind};
 
 /// The latency of one API.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -37,7 +40,7 @@ pub struct Report {
     pub stacks: Vec<Stack>,
     /// Every shard, by node and number.
     pub shards: Vec<ShardRow>,
-    /// At most 50, the slowest first.
+    /// At most 50, the slowest first, but those that a quota has delayed after all others of 50 ms or more.
     pub slowest: Vec<SlowRow>,
     /// Time against latency.
     pub heat_map: HeatMap,
@@ -100,6 +103,59 @@ pub struct SlowRow {
     /// Its stages, the largest first.
     #[serde(skip)]
     pub stages: Vec<StageShare>,
+    /// The first and the last offset in its partition, if the log of slow requests has it. Those of all, if it is the slowest of several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offsets: Option<[i64; 2]>,
+}
+
+impl SlowRow {
+    fn new(node: i32, request: &SlowRequest) -> SlowRow {
+        let stages = shares(request.stage_us.iter().map(|(stage, us)| (stage.as_str(), *us as f64)), 1);
+        SlowRow { node, request: request.clone(), stages, offsets: None }
+    }
+
+    /// The slowest request of an entry. If the answer has the records of another partition, it stands for that one.
+    pub(crate) fn logged(node: i32, entry: &Entry) -> SlowRow {
+        let mut row = SlowRow::new(node, &entry.slowest);
+        if let Some((topic, first)) = entry.topics.iter().find_map(|topic| Some((topic, topic.spans.first()?))) {
+            let spans = || topic.spans.iter().filter(|span| span.partition == first.partition && !span.is_refused());
+            (row.request.topic, row.request.partition) = (Some(topic.name.clone()), Some(first.partition));
+            row.offsets = spans().map(|span| span.from).min().zip(spans().map(|span| span.end.saturating_sub(1)).max()).map(Into::into);
+        }
+        row
+    }
+}
+
+impl Report {
+    /// Adds the requests from the nodes' logs that ended in this time to the slowest, and gives those that are there their offsets.
+    pub fn add_logged(&mut self, logs: &Logs, time: Range<i64>, scope: &Scope) {
+        for (node, entry) in logs.entries().filter(|(_, entry)| entry.kind == Kind::Slow) {
+            let request = &entry.slowest;
+            let has_topic = scope.topic.as_ref().is_none_or(|topic| entry.spans(topic, None).next().is_some());
+            if request.api != self.api || !time.contains(&request.at_ms) || !has_topic || !scope.has_client(request.client.as_deref()) {
+                continue;
+            }
+            // Samples and log each work out the time of day.
+            let is_same = |row: &&mut SlowRow| {
+                let own = &row.request;
+                row.node == node && own.address == request.address && own.at_ms.abs_diff(request.at_ms) <= 2 && row.offsets.is_none()
+            };
+            let logged = SlowRow::logged(node, entry);
+            match self.slowest.iter_mut().filter(is_same).min_by_key(|row| row.request.total_us.abs_diff(request.total_us)) {
+                Some(row) if (&row.request.topic, row.request.partition) == (&logged.request.topic, logged.request.partition) => {
+                    row.offsets = logged.offsets;
+                }
+                Some(_) => {}
+                None => self.slowest.push(logged),
+            }
+        }
+        keep_slowest(&mut self.slowest);
+    }
+}
+
+fn keep_slowest(rows: &mut Vec<SlowRow>) {
+    rows.sort_by_key(|row| (row.request.is_mostly_throttled() || row.request.total_us < NOTABLE_US, Reverse(row.request.total_us)));
+    rows.truncate(SLOWEST_MAX);
 }
 
 /// Most of the slowest requests that a report has.
@@ -119,9 +175,9 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
     let held_back = notes::held_back(nodes, api, counts.percentiles(), &standstills);
     // After the verdict, which is about the requests that are counted.
     slowest.extend(nodes.iter().filter_map(|node| Some(slow_rows(node.node, &node.scoped.as_ref()?.earlier, api))).flatten());
-    slowest.sort_by_key(|row| Reverse(row.request.total_us));
-    slowest.truncate(SLOWEST_MAX);
+    keep_slowest(&mut slowest);
     let mut notes = verdict.as_ref().map_or_else(Vec::new, |verdict| notes::notes(nodes, verdict, held_back.as_ref(), &standstills));
+    notes.extend(verdict.as_ref().and_then(|verdict| notes::beside_quota(verdict, &slowest)));
     let objective_us =
         nodes.iter().find_map(|node| Some(node.objective.as_ref()?.objective_us).filter(|us| *us > 0)).filter(|_| api == Api::Produce);
     if api == Api::Produce {
@@ -144,11 +200,7 @@ pub fn analyze(samples: &Samples, api: Api) -> Report {
 }
 
 fn slow_rows(node: i32, requests: &[SlowRequest], api: Api) -> impl Iterator<Item = SlowRow> {
-    requests.iter().filter(move |request| request.api == api).map(move |request| SlowRow {
-        node,
-        request: request.clone(),
-        stages: shares(request.stage_us.iter().map(|(stage, us)| (stage.as_str(), *us as f64)), 1),
-    })
+    requests.iter().filter(move |request| request.api == api).map(move |request| SlowRow::new(node, request))
 }
 
 fn shard_rows(node: &NodeSamples, api: Api) -> impl Iterator<Item = ShardRow> {

@@ -53,6 +53,16 @@ pub struct Window {
     pub until_ms: Option<i64>,
 }
 
+impl Window {
+    /// The whole intervals that a window with an end overlaps, which is the time that samples really cover.
+    pub fn rounded(self) -> Window {
+        let Some(until_ms) = self.until_ms else { return self };
+        let down = |ms: i64| ms.saturating_sub(ms.rem_euclid(INTERVAL_MS));
+        let (from_ms, until_ms) = (down(until_ms.saturating_sub(self.last_ms)), down(until_ms.saturating_add(INTERVAL_MS - 1)));
+        Window { last_ms: until_ms.saturating_sub(from_ms).min(KEPT_MS), until_ms: Some(until_ms) }
+    }
+}
+
 /// What a node is asked. An older one reads only the window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
@@ -128,6 +138,9 @@ pub struct NodeSamples {
     /// By shard and cause. `None` from an older release, which also does not count the time in a socket.
     #[serde(default)]
     pub standstills: Option<Vec<Standstill>>,
+    /// Those of them that came close to requests of each API. `None` before 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub felt_standstills: Option<BTreeMap<Api, Vec<Standstill>>>,
     /// What is wrong with its host. `None` unless it was asked for, from an older release, or if the check took too long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_check: Option<Vec<HostFinding>>,
@@ -304,4 +317,11 @@ pub struct SlowRequest {
     pub user: Option<String>,
     /// The client's address and port.
     pub address: Option<String>,
+}
+
+impl SlowRequest {
+    /// Whether a quota intends most of its time.
+    pub fn is_mostly_throttled(&self) -> bool {
+        self.stage_us.get("throttle").is_some_and(|us| *us > self.total_us / 2)
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::notes::NOTABLE_US;
 use super::samples::{Api, INTERVAL_MS, NodeSamples, Standstill, StandstillCause};
 use super::verdict::{Cause, Verdict};
 use super::{show_share, show_us};
@@ -39,6 +40,11 @@ pub(super) fn rows(nodes: &[NodeSamples], api: Api) -> Vec<StandstillRow> {
         node.standstills.iter().flatten().filter(|one| one.count > 0).for_each(|one| by_cause.entry(one.cause).or_default().push(one));
         let served_us = served_us(node, api);
         for times in by_cause.into_values().filter_map(|all| all.into_iter().max_by_key(|one| (has_requests(one.shard), one.total_us))) {
+            // A pause long after the last such request has delayed none.
+            let felt = node.felt_standstills.as_ref().and_then(|felt| felt.get(&api));
+            let felt = felt.map(|felt| felt.iter().find(|one| (one.shard, one.cause) == (times.shard, times.cause)));
+            let served_us = if felt == Some(None) { 0 } else { served_us };
+            let times = felt.flatten().filter(|felt| felt.total_us < times.total_us).unwrap_or(times);
             let share = if served_us > 0 { (times.total_us as f64 / served_us as f64).min(1.0) } else { 0.0 };
             let sentence = sentence(node.node, times, share);
             rows.push(StandstillRow { node: node.node, times: *times, share, sentence, next: next(node.node, times.cause) });
@@ -74,7 +80,9 @@ impl StandstillRow {
 
     /// Whether they make the p99 of records that are due at a steady rate, although too few requests show them.
     pub(super) fn outweighs(&self, verdict: &Verdict) -> bool {
-        self.share >= TAIL_SHARE && self.mean_us() >= verdict.mean_us
+        // What a quota intends hides no pause of the whole process, however much longer it is.
+        let is_beside_quota = verdict.cause == Cause::Quota && self.times.cause != StandstillCause::OtherProgram;
+        self.share >= TAIL_SHARE && (self.mean_us() >= verdict.mean_us || is_beside_quota && self.mean_us() >= NOTABLE_US)
     }
 
     /// Their mean length.
@@ -83,7 +91,7 @@ impl StandstillRow {
     }
 }
 
-fn sentence(node: i32, times: &Standstill, share: f64) -> String {
+pub(crate) fn sentence(node: i32, times: &Standstill, share: f64) -> String {
     let who = match times.cause {
         StandstillCause::OtherProgram | StandstillCause::Hypervisor => format!("Shard {} of node {node}", times.shard),
         _ => format!("Node {node}"),

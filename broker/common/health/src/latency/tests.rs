@@ -120,6 +120,31 @@ fn a_standstill_is_the_verdict_only_if_it_explains_the_slowest_requests_or_outwe
 }
 
 #[test]
+fn a_pause_without_such_requests_is_no_verdict_and_a_quota_hides_none() {
+    let mut samples = with_standstills(0, StandstillCause::Stop, 1, 600_000);
+    add(&mut samples, (0, 0), 1_000, "bulk", &[("throttle", 2_000_000)]);
+    add(&mut samples, (0, 0), 1, "shop", &[("socket_wait", 600_000)]);
+    let report = report_of(samples.clone());
+    assert_eq!((report.verdict.unwrap().cause, report.slowest[0].request.client.as_deref()), (Cause::Standstill, Some("shop")));
+    samples.nodes[0].felt_standstills = Some([(Api::Produce, Vec::new())].into());
+    let report = report_of(samples);
+    assert_eq!(report.verdict.unwrap().cause, Cause::Quota);
+    assert!(report.notes.concat().contains("Apart from quotas, the slowest request took 600 ms"), "{:?}", report.notes);
+}
+
+#[test]
+fn a_window_is_of_whole_intervals_and_an_older_time_has_no_samples() {
+    let window = Window { last_ms: 1_000, until_ms: Some(11_000) }.rounded();
+    assert_eq!((window, window.rounded()), (Window { last_ms: 5_000, until_ms: Some(15_000) }, window));
+    let mut samples = two_nodes();
+    add(&mut samples, (1, 0), 1, "c", &[("flush", 900)]);
+    samples.nodes[1].from_ms = 10_000;
+    samples.keep_to(0, 5_000);
+    assert_eq!(samples.not_known(), [NotKnown { node: 1, before_ms: 10_000, is_whole: true }]);
+    assert_eq!(analyze(&samples, Api::Produce).requests, 0);
+}
+
+#[test]
 fn a_follower_that_stood_still_is_named_before_the_wait_for_it() {
     let mut samples = with_standstills(1, StandstillCause::Stop, 1, 900_000);
     samples.nodes[1].node = 7;

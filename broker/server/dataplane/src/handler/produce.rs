@@ -55,6 +55,8 @@ use crate::time::monotonic_us;
 const ZSTD_VERSION_MIN: i16 = 7;
 /// First version whose batches add their partitions to the transaction.
 const ADDING_VERSION_MIN: i16 = 12;
+/// The position of that field in the header of a batch.
+const LAST_OFFSET_DELTA_AT: usize = 23;
 /// Enough for a topic of a response without its name, or for a partition without an error message.
 const ROW_BYTES: usize = 40;
 /// About the memory that a batch takes while it waits for its acknowledgement.
@@ -118,6 +120,8 @@ struct Row {
     /// Until the row is resolved.
     records: Option<Bytes>,
     batch: Batch,
+    /// Once its batch has an owner: its topic, and the offsets that it takes.
+    extent: (TopicId, i32),
 }
 
 /// Where the batch of a row is.
@@ -140,7 +144,7 @@ impl ListingInPlace<ProducePartition> for Listed<Row> {
 
     #[inline]
     fn next_partition(&mut self, partition: ProducePartition) {
-        self.rows.push(Row { index: partition.index, records: partition.records, batch: Batch::Unresolved });
+        self.rows.push(Row { index: partition.index, records: partition.records, batch: Batch::Unresolved, extent: (TopicId::ZERO, 0) });
     }
 }
 
@@ -249,11 +253,12 @@ impl Producing {
                     None => topics::resolve(shard, ctx, body, topic).map_err(|refusal| keep(refusals, refusal)),
                 };
             }
-            let Row { index, records, batch } = &mut self.listed.rows[cursor.row];
+            let Row { index, records, batch, extent } = &mut self.listed.rows[cursor.row];
             *batch = match (*verdict, records.take()) {
                 (Ok(writable), Some(records)) if has_partition(writable, *index) => {
                     ctx.connection.meter.produced(writable.id, &records);
                     let partition = TopicPartition { topic: writable.id, partition: *index };
+                    *extent = (writable.id, offsets_of(&records));
                     let owner = if shard.count == 1 { shard.id } else { shard.owners.of(partition) };
                     if owner == shard.id {
                         self.local.add(partition, records);
@@ -346,8 +351,15 @@ impl Producing {
             let is_first = cursor.done == 0;
             let is_last = cursor.advance(topic.partitions);
             pace.add(1);
-            if let Err(refusal) = &outcome {
-                topics::count_refusal(shard, ctx, refusal.error, names, topic);
+            let partition = TopicPartition { topic: row.extent.0, partition: row.index };
+            match &outcome {
+                Ok(Stored { base_offset, .. }) => {
+                    reply.spans.add(partition, base_offset.get(), base_offset.get() + i64::from(row.extent.1), true)
+                }
+                Err(refusal) => {
+                    topics::count_refusal(shard, ctx, refusal.error, names, topic);
+                    reply.spans.refuse(partition, refusal.error);
+                }
             }
             if options.acks == Acks::None {
                 let Err(refusal) = outcome else { continue };
@@ -407,6 +419,12 @@ impl Producing {
 #[inline]
 fn has_partition(topic: Writable, index: i32) -> bool {
     usize::try_from(index).is_ok_and(|index| index < topic.partitions)
+}
+
+/// The number of offsets that a batch takes, by its header, which is not validated yet.
+#[inline]
+fn offsets_of(batch: &[u8]) -> i32 {
+    batch.get(LAST_OFFSET_DELTA_AT..).and_then(<[u8]>::first_chunk).map_or(0, |delta| i32::from_be_bytes(*delta).wrapping_add(1))
 }
 
 /// Makes the topics refer to a copy of their names, so that the body can be freed.

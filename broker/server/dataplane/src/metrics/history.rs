@@ -1,7 +1,7 @@
 //! `History`: a node's samples of latency over the last 15 minutes, and their sum over a window. Pure.
 //!
 //! The samples of all shards are merged, because each shard's requests may count on every other: apart, they would grow with the square of
-//! the shards. Merged they take 80 bytes for each band in use, so at most 1 MB per shard, and 2 MB for the node's slowest requests.
+//! the shards. Merged they take 80 bytes for each band in use, so at most 1 MB per shard, and 4 MB for the node's slowest requests.
 //! Each scope that somebody watches takes at most as much again.
 
 use std::cmp::Reverse;
@@ -16,7 +16,7 @@ use coreline_health::latency::samples::{
 
 use crate::stage::{STAGE_COUNT, Stage, StageStamps};
 
-/// The slowest requests of each API that a shard, and then the node, keeps of an interval.
+/// The slowest requests of each API that a shard, and then the node, keeps of an interval; and as many that a quota has delayed.
 pub(super) const SLOWEST_PER_INTERVAL: usize = 16;
 /// The same in an answer.
 const SLOWEST_PER_ANSWER: usize = 64;
@@ -182,11 +182,18 @@ impl Sample {
         }
         self.slowest.extend(other.slowest.iter().cloned());
         self.slowest.sort_by_key(|slow| Reverse(slow.stamps.active_us()));
-        let mut seen = [0; 2];
+        let mut seen = [[0; 2]; 2];
         self.slowest.retain(|slow| {
-            seen[slow.api as usize] += 1;
-            seen[slow.api as usize] <= slowest_max
+            let seen = &mut seen[slow.api as usize][usize::from(slow.stamps.is_mostly_throttled())];
+            *seen += 1;
+            *seen <= slowest_max
         });
+    }
+
+    /// For each band of Produce requests that no quota has delayed: their mean time and their number.
+    pub(crate) fn produce_times(&self) -> Vec<(u64, u32)> {
+        let rows = self.rows.iter().filter(|row| row.key.1 == Api::Produce && row.stage_us[Stage::Throttle as usize] == 0.0);
+        rows.map(|row| ((row.stage_us.iter().sum::<f32>() / row.requests as f32) as u64, row.requests)).collect()
     }
 
     /// Requests up to the highest band that has any.
@@ -258,7 +265,7 @@ impl Pause {
     }
 }
 
-fn named(time_us: impl Fn(Stage) -> u64) -> StageTimes {
+pub(super) fn named(time_us: impl Fn(Stage) -> u64) -> StageTimes {
     let stages = Stage::ALL.into_iter().filter(|stage| *stage != Stage::Park && time_us(*stage) > 0);
     stages.map(|stage| (stage.name().to_owned(), time_us(stage))).collect()
 }

@@ -35,7 +35,8 @@ pub struct Recorder {
     /// By shard, API and band: one more than the place in `rows`, or 0.
     places: Vec<[[u32; BANDS]; 2]>,
     rows: Vec<Row<u64>>,
-    slowest: [Slowest; 2],
+    /// By API. Those that a quota has delayed come second, so that they take no place from the others.
+    slowest: [[Slowest; 2]; 2],
     pauses: Vec<Pause>,
     watches: Watches,
     is_in_use: bool,
@@ -80,7 +81,7 @@ impl Recorder {
         row.requests = row.requests.saturating_add(1);
         spent.by_stage().for_each(|(stage, us)| row.stage_us[stage] += us);
 
-        let Slowest { slots, times_us, quickest } = &mut self.slowest[api as usize];
+        let Slowest { slots, times_us, quickest } = &mut self.slowest[api as usize][usize::from(stamps.is_mostly_throttled())];
         if stamps.active_us() > times_us[*quickest] {
             (slots[*quickest], times_us[*quickest]) =
                 (Some(Slot { shard, stamps: *stamps, sender: sender(), topic: None }), stamps.active_us());
@@ -116,7 +117,7 @@ impl Recorder {
     /// Looks up the topics of the slowest requests that have no name yet.
     pub(crate) fn name_topics(&mut self, name: &dyn Fn(TopicId) -> Option<Arc<str>>) {
         self.watches.name_topics(name);
-        for slot in self.slowest.iter_mut().flat_map(|slowest| &mut slowest.slots).flatten().filter(|slot| slot.topic.is_none()) {
+        for slot in self.slowest.iter_mut().flatten().flat_map(|slowest| &mut slowest.slots).flatten().filter(|slot| slot.topic.is_none()) {
             slot.topic = slot.stamps.partition().and_then(|partition| name(partition.topic));
         }
     }
@@ -125,7 +126,8 @@ impl Recorder {
     pub fn sample(&self, at_ms: i64) -> (Sample, Vec<Pause>) {
         let (now_ms, now_us) = (time::now_ms(), time::monotonic_us());
         let short = |name: &str| name.chars().take(NAME_CHARS_MAX).collect::<String>();
-        let slots = Api::ALL.into_iter().flat_map(|api| self.slowest[api as usize].slots.iter().flatten().map(move |slot| (api, slot)));
+        let slots_of = |api: Api| self.slowest[api as usize].iter().flat_map(|slowest| &slowest.slots).flatten();
+        let slots = Api::ALL.into_iter().flat_map(|api| slots_of(api).map(move |slot| (api, slot)));
         let slowest = slots.map(|(api, Slot { shard, stamps, sender, topic })| Slow {
             api,
             at_ms: now_ms - (now_us.saturating_sub(stamps.last_us()) / 1000) as i64,

@@ -23,10 +23,10 @@ impl StandstillSums {
         }
     }
 
-    /// The sums over the intervals that begin in this time, by shard and cause.
-    pub(crate) fn between(&self, from_ms: i64, until_ms: i64) -> Vec<Standstill> {
+    /// The sums over the intervals that begin at the chosen times, by shard and cause.
+    pub(crate) fn within(&self, is_chosen: impl Fn(i64) -> bool) -> Vec<Standstill> {
         let mut sums = BTreeMap::new();
-        for (_, row) in self.0.iter().filter(|((at_ms, ..), _)| (from_ms..until_ms).contains(at_ms)) {
+        for (_, row) in self.0.iter().filter(|((at_ms, ..), _)| is_chosen(*at_ms)) {
             sums.entry((row.shard, row.cause)).and_modify(|sum| add_to(sum, row)).or_insert(*row);
         }
         sums.into_values().collect()
@@ -50,8 +50,8 @@ mod tests {
             sums.add(ended_ms, 1, StandstillCause::Stop, length_us);
         }
         let stops = Standstill { shard: 1, cause: StandstillCause::Stop, count: 3, total_us: 800, longest_us: 500 };
-        assert_eq!(sums.between(5_000, 12_500), [stops]);
+        assert_eq!(sums.within(|at_ms| at_ms >= 5_000), [stops]);
         sums.add(KEPT_MS + 10_000, 0, StandstillCause::CpuQuota, 1);
-        assert_eq!(sums.between(0, i64::MAX).iter().map(|row| row.total_us).collect::<Vec<_>>(), [1, 100]);
+        assert_eq!(sums.within(|_| true).iter().map(|row| row.total_us).collect::<Vec<_>>(), [1, 100]);
     }
 }

@@ -13,6 +13,7 @@ pub(super) mod moving;
 pub(super) mod producing;
 mod reading;
 pub(super) mod ring_sends;
+mod slow;
 mod starting;
 mod sweep;
 mod unread;
@@ -40,6 +41,7 @@ use super::throttle;
 use super::transport::Transport;
 use crate::dispatch;
 use crate::error::{HandlerError, panic_text};
+use crate::metrics::slow_log::Muted;
 use crate::metrics::{Counter, ShardMetrics};
 use crate::quota::ShardQuotas;
 use crate::request::order::RequestKind;
@@ -75,6 +77,7 @@ pub struct Connection {
     login: Option<Box<login::Login>>,
     /// Until then the connection is not read, because of a quota.
     muted_until: Cell<Option<Instant>>,
+    last_muted: Cell<Option<Muted>>,
     /// The client id of the last request.
     client_id: RefCell<Option<Rc<str>>>,
     /// A large fetch response that the client may not have taken yet.
@@ -134,6 +137,7 @@ impl Connection {
             state: Rc::new(state),
             is_sending: Cell::new(false),
             muted_until: Cell::new(None),
+            last_muted: Cell::new(None),
             client_id: RefCell::default(),
             unread: Cell::new(None),
             borrower: Borrower::new(&shard.config),

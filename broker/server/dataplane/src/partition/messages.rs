@@ -194,6 +194,8 @@ pub struct Fetched {
     pub aborted: Vec<Aborted>,
     /// Bytes of `records`.
     pub bytes: u64,
+    /// The offset after them; -1 for those from a tier.
+    pub next_offset: Offset,
     /// True when more could be read at once, had the byte limits been larger: waiting would not fill the answer.
     pub limited: bool,
     /// At most so many bytes wait on the disk for a grant.
@@ -219,6 +221,7 @@ impl Fetched {
             records: List::default(),
             aborted: Vec::new(),
             bytes: 0,
+            next_offset: Offset::NONE,
             limited: false,
             unread_bytes: 0,
             disk_us: 0,

@@ -10,6 +10,7 @@ use coreline_wire::header;
 use super::{Chunk, Outgoing, RequestContext};
 use crate::error::HandlerError;
 use crate::limits::{SPARE_LIST_BYTES, SPARES_MAX};
+use crate::metrics::slow_log::Spans;
 use crate::spare;
 use crate::stage::StageStamps;
 
@@ -38,6 +39,8 @@ pub(crate) struct Reply {
     /// The API, if the request counts in the metrics, and the time that it has taken so far.
     pub(crate) api: Option<ApiKey>,
     pub(crate) stamps: StageStamps,
+    /// The records that the request has stored or delivers.
+    pub(crate) spans: Spans,
 }
 
 impl Reply {
@@ -154,7 +157,8 @@ impl Reply {
     #[inline]
     pub(crate) fn recycle(mut self: Box<Self>) {
         // Without `..`, so that a new field has to be named here. Stamps are read only with an API, and set with it.
-        let Reply { fields, inserts, inserted_bytes, inserted_own_bytes, api, stamps: _ } = &mut *self;
+        let Reply { fields, inserts, inserted_bytes, inserted_own_bytes, api, stamps: _, spans } = &mut *self;
+        spans.clear();
         fields.clear();
         inserts.clear();
         *inserted_bytes = 0;

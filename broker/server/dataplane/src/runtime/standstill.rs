@@ -9,10 +9,12 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use coreline_health::explain::log::Stood;
 use coreline_health::latency::samples::{Standstill, StandstillCause};
 
 use super::stall;
 use super::standstill_cause::{Counters, Evidence, Suspected, stolen_us};
+use crate::metrics::slow_log;
 use crate::metrics::standstills::StandstillSums;
 use crate::time::{self, monotonic_us};
 
@@ -114,13 +116,18 @@ impl Standstills {
         let _ = self.noted.try_send(suspected);
     }
 
-    /// The standstills of the intervals that begin in this time, up to the newest. It may read files, so a shard should not call it.
-    pub fn between(&self, from_ms: i64, until_ms: i64) -> Vec<Standstill> {
+    /// The standstills of the intervals that begin at the chosen times, up to the newest. See [`Standstills::settle`].
+    pub fn within(&self, is_chosen: impl Fn(i64) -> bool) -> Vec<Standstill> {
+        self.settle();
+        self.judged().sums.within(is_chosen)
+    }
+
+    /// Gives the newest standstills their causes. It may read files, so a shard should not call it.
+    pub fn settle(&self) {
         let mut judged = self.judged();
         if !judged.suspected.is_empty() {
             judged.judge(u64::MAX);
         }
-        judged.sums.between(from_ms, until_ms)
     }
 
     /// For how long a shard has stood still since the start, in the order of [`StandstillCause::ALL`].
@@ -162,6 +169,12 @@ impl Judged {
             if let Some(cause) = one.cause(before, after, continued_us) {
                 let ended_ms = now_ms - (after.at_us.saturating_sub(one.ended_us) / 1000) as i64;
                 self.sums.add(ended_ms, one.shard, cause, one.length_us);
+                slow_log::stood_still(Stood {
+                    from_ms: ended_ms - (one.length_us / 1000) as i64,
+                    until_ms: ended_ms,
+                    shard: one.shard,
+                    cause,
+                });
                 *self.totals.lock().unwrap_or_else(PoisonError::into_inner).entry((one.shard, cause)).or_default() += one.length_us;
             }
         }

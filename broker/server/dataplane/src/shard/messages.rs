@@ -75,6 +75,8 @@ pub enum ShardRequest {
     KeepSample(Arc<Part>),
     /// A shard's samples that the history may lack.
     NewestSamples,
+    /// Has a shard hand its slow requests to the log.
+    PassSlowRequests,
     /// The history, from the metadata shard.
     History,
     /// Has a shard count the latency of these requests apart.
@@ -169,6 +171,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Group(_) | ShardRequest::Partition(_) | ShardRequest::Condition => Kind::Ordinary,
             ShardRequest::Publish(_) | ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Ping => Kind::Ordinary,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Kind::Ordinary,
+            ShardRequest::PassSlowRequests => Kind::Ordinary,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) => Kind::Ordinary,
             ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Tiers | ShardRequest::Clients(_) => Kind::Ordinary,
             ShardRequest::Balance | ShardRequest::TestLink(_) | ShardRequest::Losses(..) => Kind::Parked,
@@ -187,6 +190,7 @@ impl MeshRequest for ShardRequest {
             ShardRequest::Metrics | ShardRequest::Topics | ShardRequest::Losses(..) | ShardRequest::Ping => Queue::Background,
             ShardRequest::Health(_) | ShardRequest::Condition | ShardRequest::WasWritten(_) | ShardRequest::Clients(_) => Queue::Background,
             ShardRequest::KeepSample(_) | ShardRequest::NewestSamples | ShardRequest::History => Queue::Background,
+            ShardRequest::PassSlowRequests => Queue::Background,
             ShardRequest::Watch(_) | ShardRequest::Activity(_) | ShardRequest::TestLink(_) => Queue::Background,
             ShardRequest::Load(_) | ShardRequest::BalanceLog(..) | ShardRequest::Balance | ShardRequest::Tiers => Queue::Background,
         }
@@ -255,6 +259,10 @@ pub fn serve(shard: Rc<Shard>, request: ShardRequest) -> BoxedFuture<ShardReply>
                 ShardReply::Pong
             }
             ShardRequest::NewestSamples => ShardReply::NewestSamples(super::node::latency::newest(&shard)),
+            ShardRequest::PassSlowRequests => {
+                super::node::slow_requests::pass_on(&shard);
+                ShardReply::Pong
+            }
             ShardRequest::History => ShardReply::History(shard.sampling.history.borrow().clone()),
             ShardRequest::Watch(scope) => ShardReply::Watching(super::node::latency::watch(&shard, &scope)),
             ShardRequest::Activity(subject) => {

@@ -199,6 +199,7 @@ impl Shard {
         self.metadata_generation.set(self.metadata_generation.get() + 1);
         self.authorizer.replace(Rc::new(Authorizer::new(Arc::new(Policy::of(&self.config)), &self.image())));
         schema_view::follow(self);
+        node::slow_requests::follow(self);
     }
 
     /// Applies a publication: first to the partitions, then to the image that requests see.

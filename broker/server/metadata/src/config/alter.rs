@@ -215,6 +215,7 @@ fn canonical(scope: Scope, map: ConfigMap) -> Result<ConfigMap, AlterError> {
             Err(reason) => {
                 // Kafka returns error 42 for brokers and 40 for other resources. It has no balancing and no latency objective.
                 let is_own = name.starts_with("balance.")
+                    || &*name == "slow.request.ms"
                     || [objective::OBJECTIVE_KEY, objective::RETURN_KEY, crate::slack::COMMIT_WAIT_KEY].contains(&&*name);
                 let is_of_broker = matches!(scope, Scope::Broker | Scope::Brokers);
                 let code = if is_of_broker && !is_own { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };

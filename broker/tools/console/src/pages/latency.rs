@@ -164,7 +164,7 @@ fn shard(row: &ShardRow) -> Markup {
 fn slowest(visit: &Visit<'_>, all: &[SlowRow]) -> Markup {
     let shown = if visit.params.has("all") { all.len() } else { SLOWEST_SHOWN };
     let rows = html! {
-        @for SlowRow { node, request, stages } in all.iter().take(shown) { tr {
+        @for SlowRow { node, request, stages, .. } in all.iter().take(shown) { tr {
             td { (clock(request.at_ms)) }
             td.n { strong { (show_us(request.total_us)) } }
             td.tight { "node " (node) ", shard " (request.shard) @if let Some(id) = request.follower { small { "follower " (id) } } }

@@ -6,6 +6,7 @@ mod charts;
 mod clients;
 mod diff;
 mod downloads;
+mod explanation;
 mod groups;
 mod latency;
 mod node;

@@ -8,7 +8,7 @@ use coreline_reports::embed::{Fetched, Partition, Topic, show_bytes, write_json}
 use coreline_schema::json::is_valid;
 use maud::{Markup, html};
 
-use super::{schemas, topics};
+use super::{explanation, schemas, topics};
 use crate::layout::{Page, Section};
 use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
 use crate::outlet::Download;
@@ -56,6 +56,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     // Who may not write here may still resend to another topic.
     let target = if visit.offers.has("produce") { at.0.0.as_str() } else { "" };
     let own = ["topic", "partition", "offset"].map(|field| (field, visit.params.get(field)));
+    let explained = explanation::part(visit, &at);
     let body = html! {
         .card { .detail {
             .actions {
@@ -67,7 +68,9 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
                 a.button.small href=(visit.here(&[("view", "")])) { "Link" }
                 @for (part, title) in PARTS { a.button.small href=(link(&link("/record/download", &own), &[("part", part)])) { (title) } }
                 @if fate.is_none() { (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", target)])) }
+                nav.switch aria-label="Delay" { a href=(visit.here(&[("explain", "1")])) { "Why was it late?" } }
             }
+            (explained)
             @if let Some(fate) = fate { (notice("warn", fate.explanation())) }
             (content)
         } }

@@ -149,6 +149,12 @@ impl Fetch {
                 encoding.topic = Some(partition.topic);
                 encoding.partitions += 1;
                 encoding.bytes += fetched.bytes;
+                // A fetch of one byte is a look at one record, as by `coreline explain`, and not that record's way to a consumer.
+                if fetched.bytes > 0 && self.request.limits.max_bytes > 1 {
+                    let is_exact = fetched.next_offset.get() >= 0;
+                    let end = if is_exact { fetched.next_offset } else { fetched.high_watermark };
+                    reply.spans.add(partition, entry.want.fetch_offset.get(), end.get(), is_exact);
+                }
             }
             if !fetched.error.is_ok() {
                 count_error(shard, ctx, fetched.error, &entry.key.0);

@@ -12,6 +12,7 @@ use coreline_wire::header;
 use super::{Closing, Reader};
 use crate::dispatch;
 use crate::limits;
+use crate::metrics::slow_log::Muted;
 use crate::metrics::{Counter, Gauge};
 use crate::net::receive_buffer::ReceiveBuffer;
 use crate::net::transport::Arrival;
@@ -186,7 +187,7 @@ impl Reader {
     /// Waits while the connection is muted, unless it is closing or the broker is stopping.
     async fn muted(&self) {
         let connection = &self.connection;
-        let muted = self.net.metrics.held(Gauge::MutedConnections);
+        let (muted, from_us) = (self.net.metrics.held(Gauge::MutedConnections), monotonic_us());
         while let Some(until) = connection.muted_until.get() {
             let left = until.saturating_duration_since(time::now());
             if left.is_zero() {
@@ -201,6 +202,7 @@ impl Reader {
             }
         }
         drop(muted);
+        connection.last_muted.set(Some(Muted { from_us, until_us: monotonic_us() }));
         connection.progress.active_at.set(time::tick());
     }
 

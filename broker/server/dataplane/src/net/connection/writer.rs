@@ -185,6 +185,7 @@ impl Connection {
         while let (slot, Some(mut reply)) = (pipeline.front_slot(), pipeline.take_ready()) {
             sending.own_bytes += reply.own_bytes();
             if !self.ending.is_sent(slot) {
+                self.log_if_slow(&reply);
                 pipeline.sent(reply.len());
                 continue;
             }
@@ -231,6 +232,7 @@ impl Connection {
                 }
                 self.metrics.answered(*api, stamps, || self.sender());
             }
+            self.log_if_slow(&reply);
             reply.recycle();
         }
         self.unread_responses.remove(std::mem::take(&mut sending.own_bytes));

@@ -337,6 +337,7 @@ fn read_memory<D: Disk>(partition: &Partition<D>, part: &FetchPart, budget: i32,
         answer.limited = next_offset < end;
         answer.aborted = aborted;
         answer.bytes = bytes;
+        answer.next_offset = next_offset;
         partition.count_fetch(answer.bytes);
         return;
     }
@@ -374,6 +375,7 @@ async fn read_one<D: Disk>(partition: &Partition<D>, part: &FetchPart, grant: Gr
             answer.limited = plan.next_offset < end;
             answer.aborted = aborted;
             answer.bytes = plan.bytes as u64;
+            answer.next_offset = plan.next_offset;
             partition.count_fetch(answer.bytes);
             answer.records = plan.spans.into_iter().map(into_chunk).collect();
             answer

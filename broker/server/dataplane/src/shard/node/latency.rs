@@ -8,10 +8,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coreline_health::latency::{INTERVAL_MS, NodeSamples, Scope, Window};
+use coreline_health::latency::{Api, INTERVAL_MS, NodeSamples, Scope, Window};
 use futures_util::future::join_all;
 
 use crate::metrics::history::{History, Load, Part, interval_of};
+use crate::metrics::slow_log;
 use crate::runtime::{ShardId, blocking, busy, clock};
 use crate::shard::{Shard, ShardReply, ShardRequest};
 use crate::time;
@@ -50,6 +51,7 @@ pub async fn take_samples(shard: Rc<Shard>) {
         sampling.open.set(Some(open));
         clock::sleep(Duration::from_millis((open.at_ms + INTERVAL_MS - now_ms).unsigned_abs())).await;
         let part = part(&shard, open);
+        slow_log::count_usual(part.sample.produce_times());
         shard.metrics.recorder().clear(time::now_ms());
         sampling.open.set(None);
         sampling.sent.replace(Some(Arc::clone(&part)));
@@ -121,7 +123,13 @@ pub async fn of_scope(shard: &Shard, window: Window, scope: Scope) -> Option<Nod
             scoped.is_new = sum.started_ms >= asked_ms;
         }
         sum.shards.iter_mut().zip(&newest).for_each(|(shard, parts)| shard.silent = parts.is_none());
-        sum.standstills = Some(standstills.between(since_ms.map_or(i64::MIN, interval_of).clamp(sum.from_ms, sum.until_ms), sum.until_ms));
+        let time = since_ms.map_or(i64::MIN, interval_of).clamp(sum.from_ms, sum.until_ms)..sum.until_ms;
+        sum.standstills = Some(standstills.within(|at_ms| time.contains(&at_ms)));
+        // The requests that a standstill has held up end in its interval or in the next.
+        let is_felt =
+            |api: Api, at_ms: i64| sum.intervals.iter().any(|one| one.api == api && (at_ms..=at_ms + INTERVAL_MS).contains(&one.at_ms));
+        let felt = Api::ALL.map(|api| (api, standstills.within(|at_ms| time.contains(&at_ms) && is_felt(api, at_ms))));
+        sum.felt_standstills = Some(felt.into());
         sum
     });
     let objective = shard.quotas.objective.describe(time::monotonic_us());

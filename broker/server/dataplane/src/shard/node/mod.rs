@@ -11,6 +11,7 @@ pub mod host_check;
 pub mod latency;
 pub(crate) mod limit_uses;
 pub mod load;
+pub mod slow_requests;
 pub(super) mod tails;
 pub mod topic_metrics;
 pub mod vitals;

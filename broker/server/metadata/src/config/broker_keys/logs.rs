@@ -123,6 +123,9 @@ subject! {
     /// The p99 of Produce at the broker, without quota delays, that the cluster tries to hold: background work slows down while it is
     /// missed, and a late follower holds a batch up for only a quarter of it. One value for all nodes. Coreline's own.
     latency_objective_ms: Option<i64> = "latency.objective.ms" => Spec::unset().range(1, 60_000).unit(Unit::Ms).dynamic();
+    /// Requests that take this long, without quota delays, are logged for `coreline explain`; -1 none. If it is not set:
+    /// `latency.objective.ms`, or five times the median of Produce, from 20 ms to 1 s. Coreline's own.
+    slow_request_ms: Option<i64> = "slow.request.ms" => Spec::unset().range(-1, 3_600_000).unit(Unit::Ms).dynamic();
     /// How long a batch waits for all replicas in sync. After that it is committed as soon as a majority and `min.insync.replicas` have
     /// it; -1 never. If it is not set: a quarter of `latency.objective.ms`, or never. One value for all nodes. Coreline's own.
     replica_commit_wait_ms: Option<i64> = "replica.commit.wait.ms" => Spec::unset().range(-1, 60_000).unit(Unit::Ms).dynamic();
