@@ -24,6 +24,11 @@ fn a_page_that_is_not_refreshed_shows_its_age_and_is_not_green() {
     on_one_node("age");
 }
 
+#[test]
+fn a_pause_after_the_last_fetch_is_no_verdict_on_fetches() {
+    on_one_node("pause");
+}
+
 /// One cluster for all of them, because each waits for the same node to be fenced.
 #[test]
 fn a_drain_a_lag_the_balance_and_an_error_page_follow_the_loss_and_the_return_of_a_node() {

@@ -9,6 +9,8 @@ import { chromium } from 'playwright-core';
 /** @typedef {import('playwright-core').Page} Page */
 
 const [executablePath, baseURL, program, brokers, name, pid, victim, drained, restartFile] = process.argv.slice(2);
+/** Nodes count requests in intervals of this length. */
+const INTERVAL_MS = 5000;
 
 const browser = await chromium.launch({ executablePath });
 const context = await browser.newContext({ baseURL });
@@ -87,6 +89,21 @@ async function age() {
   await sees(page, /^\d min old$/);
 }
 
+async function pause() {
+  run('consume t -e');
+  // The pause lies in a later interval than any fetch.
+  const quiet = (Math.floor(Date.now() / INTERVAL_MS) + 1) * INTERVAL_MS + 500;
+  await until(() => Date.now() > quiet);
+  send('SIGSTOP');
+  const over = Date.now() + 1000;
+  await until(() => Date.now() > over);
+  send('SIGCONT');
+  await until(() => run('cluster latency --json').includes('a signal had stopped its process'));
+  const page = await open('/latency?api=fetch');
+  await save(page, 'latency');
+  assert.doesNotMatch(await page.locator('.verdict').innerText(), /signal|SIGSTOP/);
+}
+
 async function loss() {
   const overview = await open(`/change/drain-node?node=${drained}`);
   await button(overview, 'Drain node').click();
@@ -130,7 +147,7 @@ async function loss() {
 }
 
 try {
-  await { age, loss }[/** @type {'age' | 'loss'} */ (name)]();
+  await { age, pause, loss }[/** @type {'age' | 'pause' | 'loss'} */ (name)]();
 } catch (error) {
   for (const page of context.pages()) console.log(page.url(), (await page.locator('body').innerText()).slice(0, 800));
   throw error;

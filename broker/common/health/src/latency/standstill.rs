@@ -67,7 +67,8 @@ impl StandstillRow {
         let is_long = 2.0 * self.times.longest_us as f64 >= verdict.mean_us as f64 * verdict.share;
         // Every shard waits for its CPU now and then, so that needs more than a fitting length.
         let is_usual = self.times.cause == StandstillCause::OtherProgram;
-        let is_here = self.node == verdict.node;
+        // Without a share, it came close to no such request of its node.
+        let is_here = self.node == verdict.node && self.share > 0.0;
         match verdict.cause {
             Cause::Standstill => is_here && !is_usual,
             Cause::BusyShard if is_usual => is_here && (self.share >= LARGE_SHARE || is_long && self.share >= TAIL_SHARE / 2.0),
