@@ -5,7 +5,7 @@ use coreline_wire::error_code::ErrorCode::{
     self, InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor, InvalidRequest, InvalidTopicException,
     PolicyViolation, TopicAlreadyExists, UnknownTopicId, UnknownTopicOrPartition,
 };
-use coreline_wire::ids::{BrokerId, LeaderEpoch, TopicId};
+use coreline_wire::ids::{LeaderEpoch, TopicId};
 
 use super::testing::{Seeded, World, broker_ids};
 use crate::api::*;
