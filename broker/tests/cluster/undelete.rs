@@ -299,7 +299,9 @@ fn a_node_keeps_only_the_newest_that_its_memory_allows_for_and_none_is_held_agai
     cluster.wait_until_whole();
     wait_for_gauge(&mut cluster, "coreline_fenced_partitions", 2);
     let first = id_of(&cluster, "first");
-    run(&cluster, "topic delete first second broken");
+    // Topics of one request are equally old.
+    run(&cluster, "topic delete first");
+    run(&cluster, "topic delete second broken");
     wait_for_gauge(&mut cluster, "coreline_fenced_partitions", 0);
     wait_until_gone(&mut cluster, &first);
     // What has lost its files does not come back as an empty topic.

@@ -179,6 +179,7 @@ async function sortAndVisitNode() {
   await follow('link', 'Topic');
   await page.keyboard.type('/s');
   await page.waitForURL(/q=s&sort=name&order=down/);
+  await page.locator('td.name', { hasText: 'late' }).waitFor({ state: 'detached' });
   assert.deepEqual(await page.locator('td.name').allTextContents(), ['sales', 'orders', 'logs', 'events']);
   await page.goto('/topic/traffic?topic=logs');
   await look('traffic');

@@ -250,8 +250,11 @@ fn walk_file(files: &dyn NodeFiles, target: &Target, style: Style) -> Result<Tot
     walk.end()
 }
 
-/// The kind of a file whose first bytes show that it is not a segment.
+/// The kind of a file whose name or first bytes show that it is not a segment.
 fn other_kind(path: &Path) -> Option<&'static str> {
+    if path.extension().is_some_and(|extension| extension == "slow") {
+        return Some("a log of slow requests");
+    }
     let mut front = [0; 8];
     std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut front)).ok()?;
     match &front {
