@@ -245,6 +245,7 @@ impl<'a> Conductor<'a> {
 
     /// Receives the data of the load threads for a moment.
     fn look(&mut self) {
+        #[allow(clippy::disallowed_methods)] // Not a shard, and the load threads signal nothing.
         std::thread::sleep(LOOK);
         self.flows.iter_mut().for_each(|flow| flow.collect(&mut self.out.timeline));
     }

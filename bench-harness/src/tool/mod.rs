@@ -1,4 +1,6 @@
-//! Stock clients as the load: Kafka's two perf tests, an application on Java's clients, and kcat. This file runs one; `words` has their command lines and reads their reports.
+//! Stock clients as the load: Kafka's two perf tests, an application on Java's clients, and kcat.
+//!
+//! This file runs one; `words` has their command lines and reads their reports.
 
 mod words;
 

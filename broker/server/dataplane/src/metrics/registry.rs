@@ -492,7 +492,7 @@ mod tests {
             assert_eq!(metric.name.ends_with("_total"), metric.kind == MetricKind::Counter, "{}: _total is for counters", metric.name);
             let is_vital = super::super::vitals::OF_NODE.contains(metric) || super::super::vitals::OF_LINKS.contains(metric);
             let is_divided = Gauge::ALL.iter().any(|gauge| gauge.spec() == *metric && gauge.divisor() > 1);
-            let is_gauge_in_seconds = is_vital || is_divided || [OBJECTIVE_SECONDS, CERTIFICATE_LEFT].contains(metric);
+            let is_gauge_in_seconds = is_vital || is_divided || [OBJECTIVE_SECONDS, CERTIFICATE_LEFT, MIGRATION_AGE].contains(metric);
             assert_eq!(
                 metric.name.ends_with("_seconds") && metric.name.starts_with("coreline_") && !is_gauge_in_seconds,
                 metric.kind == MetricKind::Histogram,
