@@ -55,7 +55,8 @@ fn a_bulk_load_outlasts_a_kill_where_the_optional_calls_are_refused() {
     for errno in [libc::EOPNOTSUPP, libc::EPERM] {
         let data = dir();
         let refuse = |command: &mut std::process::Command| optional.into_iter().for_each(|call| forbid(command, call, errno as u32));
-        let broker = Broker::start_with(CORELINE, data.path(), &["--shards", "1"], refuse);
+        // On a busy host, the measured size of a bulk write can be above that of any batch.
+        let broker = Broker::start_with(CORELINE, data.path(), &["--shards", "1", "--set", "journal.bypass.bytes=16384"], refuse);
         run(&broker, "produce bulk --create", &lines);
         broker.log.wait_for("no writes with RWF_DSYNC").unwrap();
         broker.kill();
