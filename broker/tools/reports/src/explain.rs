@@ -73,7 +73,7 @@ pub fn record(cluster: &mut Cluster, partition: &Partition, offset: i64, hints: 
         Some(Ok(_)) => "It cannot be read: it was deleted or compacted away, is too large, or is the marker of a transaction.".to_owned(),
     };
     record.sent_ms = sent_ms.or(stamped.map(|(ms, _)| ms).filter(|ms| *ms >= 0));
-    record.is_of_present_leader = stamped.is_some_and(|(_, epoch)| epoch == state.leader_epoch);
+    record.stored_by = stamped.is_some_and(|(_, epoch)| epoch == state.leader_epoch).then_some(state.leader);
 
     let question = record.question(&Logs::default());
     let mut logs = fetch(cluster, &question)?;

@@ -36,8 +36,8 @@ pub struct Record {
     pub why_untimed: String,
     /// The nodes that have its partition now.
     pub replicas: Vec<i32>,
-    /// The present leader has stored it, so no other nodes had its requests.
-    pub is_of_present_leader: bool,
+    /// The present leader, if that has stored it. Then no nodes but its replicas had its requests.
+    pub stored_by: Option<i32>,
     /// The consumer whose fetch counts, however late it came.
     pub client: Option<String>,
     /// How late it was, if the user says so.
@@ -109,6 +109,11 @@ pub fn of_record(record: &Record, logs: &Logs) -> Explanation {
     let requests = blames.iter().filter_map(|blame| blame.request.clone()).collect();
     let details = blames.iter().map(|blame| blame.words.clone());
     let name = format!("{}:{}@{}", record.topic, record.partition, record.offset);
+    let only = record.stored_by.map(|_| &record.replicas[..]);
+    let coverage = match record.sent_ms {
+        Some(ms) => Coverage::of(logs, (ms, ms.saturating_add(SENT_WITHIN_MS)), record.late_us, only),
+        None => Coverage { doubts: vec![format!("{} Name the time with --at.", record.why_untimed)], ..Coverage::default() },
+    };
     if let Some(first) = blames.first().filter(|_| is_explained) {
         let place = match first.part {
             Part::BeforeArrival => "before it arrived",
@@ -118,13 +123,10 @@ pub fn of_record(record: &Record, logs: &Logs) -> Explanation {
         };
         let waited = if first.is_sure { "waited" } else { "has probably waited" };
         let verdict = format!("{name} {waited} up to {} {place}, for {}.", show_us(first.us), first.culprit());
-        return Explanation::blaming(first, [verdict].into_iter().chain(details).chain(notes).collect(), requests);
+        // A log that is missing may have the record's own request.
+        let gaps = coverage.doubts.into_iter().filter(|_| !first.is_sure);
+        return Explanation::blaming(first, [verdict].into_iter().chain(details).chain(notes).chain(gaps).collect(), requests);
     }
-    let only = record.is_of_present_leader.then_some(&record.replicas[..]);
-    let coverage = match record.sent_ms {
-        Some(ms) => Coverage::of(logs, (ms, ms.saturating_add(SENT_WITHIN_MS)), record.late_us, only),
-        None => Coverage { doubts: vec![format!("{} Name the time with --at.", record.why_untimed)], ..Coverage::default() },
-    };
     doubts.extend(coverage.doubts);
     if !doubts.is_empty() {
         let verdict = format!("Where the time of {name} went is not known: the logs have no request that explains it, but may lack one.");
@@ -225,8 +227,14 @@ impl Findings {
         let is_unexplained = held.is_empty() && self.blames.iter().all(|blame| blame.us < NOTABLE_US);
         for (node, stood) in blame::standstills(logs).filter(|(_, stood)| is_unexplained && blame::is_of_process(stood)) {
             let us = held_us(stood.from_ms, stood.until_ms);
-            if record.replicas.contains(&node) && is_ahead(stood.from_ms) && us >= NOTABLE_US {
-                held.push(Blame::of_standstill(node, stood, us));
+            if !record.replicas.contains(&node) || !is_ahead(stood.from_ms) || us < NOTABLE_US {
+                continue;
+            }
+            let blame = Blame::of_standstill(node, stood, us);
+            if record.stored_by == Some(node) || record.replicas == [node] {
+                held.push(blame);
+            } else {
+                doubt = doubt.or(Some(blame.words + " That has held the producer up only if this node was the leader then."));
             }
         }
         self.blames.extend(held.into_iter().max_by_key(|blame| blame.us));

@@ -94,7 +94,10 @@ fn a_standstill_takes_the_place_of_the_stage_that_it_fell_into() {
         assert_eq!(verdict(&record(), &logs), (Outcome::Found, Some(cause), Some(node)));
         assert_eq!(of_record(&record(), &logs).sentences.concat().contains("a signal had stopped"), cause != Cause::SlowDisk);
         logs.nodes[0].entries.clear();
-        assert_eq!(verdict(&record(), &logs), (Outcome::Likely, Some(Cause::Standstill), Some(place as i32 + 1)));
+        let (stood_still, other) = (place as i32 + 1, 2 - place as i32);
+        let with_leader = |stored_by| verdict(&Record { stored_by, ..record() }, &logs);
+        assert_eq!(with_leader(Some(stood_still)), (Outcome::Likely, Some(Cause::Standstill), Some(stood_still)));
+        assert_eq!([Some(other), None].map(with_leader), [(Outcome::NotKnown, None, None); 2], "a producer waits for no follower");
     }
 }
 
@@ -117,7 +120,7 @@ fn a_log_that_may_lack_a_request_never_blames_the_outside() {
         flaw(&mut logs);
         assert_eq!([verdict(&record(), &logs).0, of_time(&question, None, &logs).outcome], [Outcome::NotKnown; 2], "{words}");
         assert!(of_record(&record(), &logs).sentences[1].contains(words), "{words}");
-        let elsewhere = Record { replicas: vec![1], is_of_present_leader: true, ..record() };
+        let elsewhere = Record { replicas: vec![1], stored_by: Some(1), ..record() };
         assert_eq!(verdict(&elsewhere, &logs).0, Outcome::Outside, "{words}");
     }
     assert_eq!(verdict(&Record { sent_ms: None, ..record() }, &logs(Vec::new())).0, Outcome::NotKnown);

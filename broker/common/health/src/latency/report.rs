@@ -106,17 +106,20 @@ pub struct SlowRow {
     /// The first and the last offset in its partition, if the log of slow requests has it. Those of all, if it is the slowest of several.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offsets: Option<[i64; 2]>,
+    /// The number of those several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowest_of: Option<u32>,
 }
 
 impl SlowRow {
     fn new(node: i32, request: &SlowRequest) -> SlowRow {
         let stages = shares(request.stage_us.iter().map(|(stage, us)| (stage.as_str(), *us as f64)), 1);
-        SlowRow { node, request: request.clone(), stages, offsets: None }
+        SlowRow { node, request: request.clone(), stages, offsets: None, slowest_of: None }
     }
 
     /// The slowest request of an entry. If the answer has the records of another partition, it stands for that one.
     pub(crate) fn logged(node: i32, entry: &Entry) -> SlowRow {
-        let mut row = SlowRow::new(node, &entry.slowest);
+        let mut row = SlowRow { slowest_of: Some(entry.requests).filter(|all| *all > 1), ..SlowRow::new(node, &entry.slowest) };
         if let Some((topic, first)) = entry.topics.iter().find_map(|topic| Some((topic, topic.spans.first()?))) {
             let spans = || topic.spans.iter().filter(|span| span.partition == first.partition && !span.is_refused());
             (row.request.topic, row.request.partition) = (Some(topic.name.clone()), Some(first.partition));
@@ -143,7 +146,7 @@ impl Report {
             let logged = SlowRow::logged(node, entry);
             match self.slowest.iter_mut().filter(is_same).min_by_key(|row| row.request.total_us.abs_diff(request.total_us)) {
                 Some(row) if (&row.request.topic, row.request.partition) == (&logged.request.topic, logged.request.partition) => {
-                    row.offsets = logged.offsets;
+                    (row.offsets, row.slowest_of) = (logged.offsets, logged.slowest_of);
                 }
                 Some(_) => {}
                 None => self.slowest.push(logged),

@@ -217,6 +217,7 @@ impl Row for SlowRow {
         let (ended, took) = (show_time(request.at_ms), show_us(request.total_us));
         let partition = request.topic.as_ref().zip(request.partition).map(|(topic, partition)| format!("{topic}:{partition}"));
         let offsets = self.offsets.map(|[first, last]| if first == last { first.to_string() } else { format!("{first}-{last}") });
+        let offsets = offsets.map(|offsets| offsets + &self.slowest_of.map_or_else(String::new, |all| format!(" in {all} requests")));
         let stages = show_stages(&self.stages);
         cells![ended, took, self.node, request.shard, partition, offsets, request.client, request.user, request.address, stages]
     }
