@@ -93,7 +93,8 @@ impl Local {
         let tls = tls::cipher(spec.settings()).map(|cipher| tls::prepare(&home, cipher)).transpose()?;
         let logins = if wants_logins { logins::prepare(spec, &home)? } else { None };
         let of_logins = logins.as_ref().map_or(&[][..], |listener| &listener.settings);
-        let settings = [of_logins, spec.settings()].concat();
+        let of_pauses = if around.is_paused { spec.timeouts_for_pauses() } else { Vec::new() };
+        let settings = [of_logins, &of_pauses, spec.settings()].concat();
         let mut recipe = match spec {
             Spec::Coreline { path, .. } => {
                 cluster::recipe(&settings, &home, cluster::coreline, |settings, home| coreline(path.as_deref(), settings, home, around))?

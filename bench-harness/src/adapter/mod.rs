@@ -57,6 +57,8 @@ pub struct Surroundings {
     pub server_cpus: Vec<usize>,
     /// Bytes of memory, page cache included, that each server may use (`--server-memory`).
     pub server_memory: Option<u64>,
+    /// The servers are stopped with SIGSTOP between their blocks (`--keep`).
+    pub is_paused: bool,
     /// If raised, ends every wait for a server and stops it.
     pub flag: Flag,
 }
@@ -71,6 +73,7 @@ impl Surroundings {
             kafka_libs: None,
             server_cpus: Vec::new(),
             server_memory: None,
+            is_paused: false,
             flag: Arc::clone(flag),
         })
     }

@@ -59,6 +59,8 @@ pub struct SpecError {
     what: String,
 }
 
+const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
+const LAG_TIME: &str = "replica.lag.time.max.ms";
 const FORMS: &str = "a target is coreline[:PATH], kafka[:DIR], cmd:COMMAND or HOST:PORT";
 
 impl Spec {
@@ -121,6 +123,19 @@ impl Spec {
             Spec::Address(address) | Spec::Secured { address, .. } => Some(address),
             _ => None,
         }
+    }
+
+    /// The timeouts of a day that keep a paused server from taking its nodes for dead, except those that the user has set.
+    pub(super) fn timeouts_for_pauses(&self) -> Vec<(String, String)> {
+        let is_cluster = self.settings().iter().any(|(key, count)| key == NODES && count != "1");
+        let keys: &[&str] = match self {
+            Spec::Kafka { .. } if is_cluster => &[SESSION_TIMEOUT, LAG_TIME, "controller.quorum.fetch.timeout.ms"],
+            Spec::Kafka { .. } => &[SESSION_TIMEOUT],
+            Spec::Coreline { .. } if is_cluster => &[SESSION_TIMEOUT, LAG_TIME],
+            _ => &[],
+        };
+        let unset = keys.iter().filter(|key| self.settings().iter().all(|(own, _)| own != *key));
+        unset.map(|key| ((*key).to_owned(), "86400000".to_owned())).collect()
     }
 
     /// Its settings and options with a value.
@@ -226,6 +241,14 @@ impl fmt::Display for Spec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_paused_server_gets_the_timeouts_that_its_user_has_not_set() {
+        let keys = |text| Vec::from_iter(Spec::parse(text).expect("a target").timeouts_for_pauses().into_iter().map(|(key, _)| key));
+        assert_eq!(keys("kafka"), [SESSION_TIMEOUT]);
+        assert_eq!(keys("coreline,nodes=3,broker.session.timeout.ms=9000"), [LAG_TIME]);
+        assert_eq!([keys("kafka,nodes=3").len(), keys("coreline").len(), keys("floor").len()], [3, 0, 0]);
+    }
 
     fn parse(text: &str) -> Spec {
         Spec::parse(text).unwrap_or_else(|error| panic!("{error}"))

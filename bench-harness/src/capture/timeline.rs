@@ -96,7 +96,11 @@ impl Period {
             silences.retain(|ticks| *ticks >= grid.ticks_per_step);
         }
         let usual = silences.get(silences.len() / 2).copied().unwrap_or(0);
-        let ticks = (active_end + usual).min(length_s / grid.step_s * grid.ticks_per_step).max(active_end).max(watched_ticks);
+        let captured = length_s / grid.step_s * grid.ticks_per_step;
+        // Two bursts in a much longer time show no rhythm.
+        let is_accident = silences.len() == 1 && captured.saturating_sub(active_end) > 2 * usual;
+        let usual = if is_accident { usual.min(grid.ticks - active_end) } else { usual };
+        let ticks = (active_end + usual).min(captured).max(active_end).max(watched_ticks);
         Period { grid, steps: ticks.div_ceil(grid.ticks_per_step), active_end, length: ticks }
     }
 
@@ -121,10 +125,11 @@ impl Period {
                     let end = spans.iter().map(|span| span.end).max().unwrap_or(0).min(self.active_end);
                     let known = end.saturating_sub(*known_from).max(self.grid.ticks_per_step) as usize;
                     (0..*known_from as usize).rev().for_each(|tick| own[tick] = own.get(tick + known).copied().unwrap_or(0.0));
-                    // A load of 10.1 s must not lose a tenth of its rate. A single burst must not grow.
+                    // A load of 10.1 s must not lose a tenth of its rate. One that has ended, or a single burst, must not grow.
                     if self.steps >= LASTING_STEPS {
                         let (measured, rest) = own.split_at_mut(self.length as usize);
-                        rest.fill(mean(measured));
+                        let last_steps = measured.rchunks(self.grid.ticks_per_step as usize).take(2);
+                        rest.fill(last_steps.map(mean).fold(f64::INFINITY, f64::min));
                     }
                 }
                 Timeline::Watched { rates, each_ms } => {
@@ -224,6 +229,18 @@ mod tests {
     fn bursts_keep_their_distance_when_the_list_starts_over() {
         let rates = rates(&[(0, 10, 900.0), (100, 110, 900.0), (200, 210, 900.0)], 0);
         assert_eq!((rates.list.len(), rates.mean), (30, 90.0));
+    }
+
+    #[test]
+    fn no_records_and_no_time_are_made_up() {
+        let one = |first| Span { first, end: first + 1, records: 500.0 };
+        let dated = |spans| Timeline::Dated { spans, known_from: 0 };
+        let (once, steady) = (dated(vec![one(0)]), dated((0..53).map(one).collect()));
+        let period = Period::of([&once, &steady].into_iter(), Grid::new(0, 5_300), 600, 0);
+        assert_eq!(period.rates([(&once, 1.0)].into_iter()).list, [500.0, 0.0, 0.0, 0.0, 0.0, 0.0]);
+        assert_eq!(period.rates([(&steady, 1.0)].into_iter()).list, [5_000.0; 6]);
+        let twice = dated(vec![one(0), one(599)]);
+        assert_eq!(Period::of([&twice].into_iter(), Grid::new(0, 60_000), 600, 0).seconds(), 60);
     }
 
     #[test]

@@ -166,7 +166,7 @@ impl Arguments {
         let is_kept = plan.keep.is_some() && !restarts(scenario);
         let [a, b] = [0, 1].map(|side| match held.warm[side].take().filter(|(spec, ..)| is_kept && *spec == targets[side]) {
             Some((_, server, loaded_s)) => Ok((server, loaded_s)),
-            None => self.server.prepare(&targets[side], held.disk.as_ref(), flag).map(|server| (server, 0)),
+            None => self.server.prepare_paused(&targets[side], held.disk.as_ref(), flag, is_kept).map(|server| (server, 0)),
         });
         let (a, b) = (a?, b?);
         let (series, mut servers) = (held.series.map(|series| Series { loaded_s: [a.1, b.1], ..series }), [a.0, b.0]);
@@ -200,7 +200,7 @@ impl Arguments {
         live.line(&format!("{}: {}\nA {}, B {}", scenario.name, scenario.title, self.a, self.b));
         if !scenario.is_counted() && scenario.start_up.is_none() && plan.objective.is_none() && plan.levels.is_empty() {
             let (blocks, each_s) = (2 * (plan.pairs + plan.noise_pairs), scenario.warmup_s + scenario.duration_s);
-            let minutes = (blocks as u64 * u64::from(each_s)).div_ceil(60);
+            let minutes = (blocks as u64 * u64::from(each_s) + 2 * u64::from(plan.keep.unwrap_or(0))).div_ceil(60);
             live.line(&format!("{blocks} blocks of {each_s} s take at least {minutes} min; --pairs and --duration change that"));
         }
         let outcome = self.blocks(checked, scenario, held, flag, &mut live);

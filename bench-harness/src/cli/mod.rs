@@ -376,8 +376,12 @@ impl ServerArguments {
     }
 
     fn prepare(&self, target: &Spec, disk: Option<&Disk>, flag: &Flag) -> Result<Server, BenchError> {
+        self.prepare_paused(target, disk, flag, false)
+    }
+
+    fn prepare_paused(&self, target: &Spec, disk: Option<&Disk>, flag: &Flag, is_paused: bool) -> Result<Server, BenchError> {
         let data_root = disk.map_or_else(|| self.root(), |disk| disk.dir.clone());
-        Server::prepare(&self.secured(target), &Surroundings { data_root, ..self.surroundings(flag)? })
+        Server::prepare(&self.secured(target), &Surroundings { data_root, is_paused, ..self.surroundings(flag)? })
     }
 }
 

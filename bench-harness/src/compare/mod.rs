@@ -391,6 +391,10 @@ impl Collected {
         // An answer has them among its own notes.
         let of_load = self.blocks.iter().take(usize::from(plan.around.objective.is_none())).flat_map(|first| &first.verdict.notes);
         notes.extend(of_load.filter(|note| note.contains(NOTE_ON_LOAD)).cloned());
+        let lacks_cost = |one: &&Measured| one.verdict.notes.iter().any(|note| note.starts_with(session::NOTE_ON_MISSING_COST));
+        let lacking = self.blocks.iter().filter(lacks_cost).count();
+        notes
+            .extend((lacking > 0).then(|| format!("the cost lacks {lacking} of the blocks, in which this host was too busy to sample it")));
         let mut against = complaints(&self.blocks);
         against.extend(complaints(&self.capacity_blocks).into_iter().map(|complaint| format!("capacity: {complaint}")));
         against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));

@@ -9,6 +9,7 @@ fn answer(gate: &Gate, new: &str, old: &str) -> String {
     let worse = format!("worse than {old} by more than {} %", percent(gate.limit));
     match gate.outcome {
         Outcome::NotWorse => format!("passed: {new} is not {worse}"),
+        Outcome::CannotTell if gate.figures.iter().all(|one| one.ratio.is_none()) => format!("cannot tell whether {new} is {worse}"),
         Outcome::CannotTell => {
             format!("cannot tell whether {new} is {worse}; more or longer runs narrow an interval, and --figure judges fewer")
         }

@@ -58,7 +58,7 @@ fn facts(result: &CompareResult) -> impl Iterator<Item = (&'static str, [String;
     let promises = result.sides().map(|(_, target)| format!("{}, in a cluster of {}", promise::words(&target.promise), target.brokers));
     let of_both = |fact: fn(&CompareResult, Side) -> String| [Side::A, Side::B].map(|side| fact(result, side));
     let all = [("promise", promises), ("latency", of_both(latency)), ("cost", of_both(cost))];
-    all.into_iter().filter(|(_, sides)| sides.iter().any(|text| !text.is_empty()))
+    all.into_iter().filter(|(_, sides)| !result.blocks.is_empty() && sides.iter().any(|text| !text.is_empty()))
 }
 
 /// What makes the figures unfair or unsound. The reasons stand far below these lines.

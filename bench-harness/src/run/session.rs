@@ -357,12 +357,15 @@ impl Observer {
     }
 }
 
+/// How a note begins whose block has no cost.
+pub(crate) const NOTE_ON_MISSING_COST: &str = "the server's cost is missing";
+
 /// Why the cost of so many seconds is not that of the measured phase: on a host that hardly lets this program run it is sampled late, and
 /// would be divided by records that it did not pay for. Phases without a length (starts) have no such question.
 fn sampled_elsewhere(sampled_s: f64, measured_s: f64) -> Option<String> {
     let off = (sampled_s - measured_s).abs() / measured_s;
     (measured_s > 0.0 && off > 0.1)
-        .then(|| format!("the server's cost is missing: it was sampled over {sampled_s:.1} s instead of {measured_s:.1} s"))
+        .then(|| format!("{NOTE_ON_MISSING_COST}: it was sampled over {sampled_s:.1} s instead of {measured_s:.1} s"))
 }
 
 fn json(value: &impl Serialize) -> Option<serde_json::Value> {

@@ -95,7 +95,7 @@ pub(super) fn create_topics(
         std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => {
             failed(name, flag, format!("the server closed the connection at the first request. {}", admin.advice()))
         }
-        _ if e.to_string().ends_with(ErrorCode::InvalidReplicationFactor.name()) => {
+        _ if t.replication != 1 && e.to_string().ends_with(ErrorCode::InvalidReplicationFactor.name()) => {
             failed(name, flag, format!("{e}. For a single node add --set topic.replication=1 --set topic.config.min.insync.replicas=1"))
         }
         _ => fail(e),

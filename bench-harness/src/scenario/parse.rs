@@ -192,7 +192,8 @@ fn changes(o: &Overrides) -> Result<BTreeMap<String, String>, String> {
         let Some((key, value)) = set.split_once('=').filter(|(key, _)| !key.trim().is_empty()) else {
             return Err(format!("--set {set}: must be KEY=VALUE"));
         };
-        changes.insert(key.trim().to_string(), value.trim().to_string());
+        // A file has quotes around a stream's name with a dot.
+        changes.insert(key.trim().replace('"', ""), value.trim().to_string());
     }
     Ok(changes)
 }

@@ -16,6 +16,7 @@ fn surroundings(root: &Path) -> Surroundings {
         kafka_libs: None,
         server_cpus: Vec::new(),
         server_memory: None,
+        is_paused: false,
         flag: Default::default(),
     }
 }
