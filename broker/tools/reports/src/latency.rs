@@ -43,12 +43,13 @@ pub fn not_known_note(nodes: &[NotKnown]) -> Option<String> {
 /// The samples are those of [`Window::rounded`].
 pub fn fetch(cluster: &mut Cluster, window: Window, scope: &Scope) -> Result<Samples, Failure> {
     let client = scope.client.as_ref().map(|id| id.chars().take(NAME_CHARS_MAX).collect());
-    let window = window.rounded();
+    let (asked_until_ms, window) = (window.until_ms, window.rounded());
     let question = Asked { window, scope: Scope { topic: scope.topic.clone(), client } };
     let (nodes, missing) = ask_each_node(cluster, TAG, &question, ("the latency of requests", NOT_KEPT), |one: &NodeSamples| one.node)?;
     let mut samples = Samples { nodes, missing };
-    if let Some(until_ms) = window.until_ms {
-        samples.keep_to(until_ms.saturating_sub(window.last_ms), until_ms);
+    if let Some((until_ms, asked_until_ms)) = window.until_ms.zip(asked_until_ms) {
+        // A node that has started within the rounding knows nothing of the time that was asked for.
+        samples.keep_to(until_ms.saturating_sub(window.last_ms), asked_until_ms);
     }
     Ok(samples)
 }
