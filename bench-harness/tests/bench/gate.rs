@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use coreline_testkit::broker::{self, Broker};
+use coreline_testkit::nodes::report;
 use coreline_testkit::turn;
 use serde_json::Value;
 
@@ -43,7 +44,7 @@ fn comparisons(bench: &Path, a: &Broker, b: &Broker) -> Vec<(Option<i32>, Value)
         let threads: Vec<_> = (0..AT_ONCE).map(|_| scope.spawn(some)).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("compared")).collect()
     });
-    all.iter().for_each(|(code, result)| println!("{code:?} {}", result["gate"]["figures"]));
+    all.iter().for_each(|(code, result)| report(&format!("{code:?} {}", result["gate"]["figures"])));
     all
 }
 
@@ -61,6 +62,6 @@ fn the_gate_fails_a_delay_of_30_percent_and_never_an_equal_build() {
     let delayed = comparisons(bench, &first, &start(bench, dirs[2].path(), DELAY_US + 0.3 * usual_us));
     let [equal, slower] =
         [with_itself, delayed].map(|all| [0, 4, 1].map(|wanted| all.iter().filter(|(code, _)| *code == Some(wanted)).count()));
-    println!("p50 {usual_us:.0} us; passed, cannot tell, failed: with itself {equal:?}, with the delay {slower:?}");
+    report(&format!("p50 {usual_us:.0} us; passed, cannot tell, failed: with itself {equal:?}, with the delay {slower:?}"));
     assert!(equal[0] + equal[1] == COMPARISONS && slower[0] == 0 && slower[2] >= 18);
 }
