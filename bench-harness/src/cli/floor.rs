@@ -19,7 +19,7 @@ use crate::result::comparison::CompareResult;
 use crate::result::distance::distances;
 use crate::result::floor::{Route, StoringFloor};
 use crate::run::session::{self, Around};
-use crate::scenario::Scenario;
+use crate::scenario::{Program, Scenario};
 
 #[derive(Args)]
 pub(super) struct Arguments {
@@ -97,6 +97,9 @@ impl Floors<'_> {
     fn measure(&mut self, floor: &Spec, scenario: &Scenario) -> Result<RunResult, BenchError> {
         let Floors { server, disk, flag, live } = self;
         crate::interrupt::check(flag)?;
+        if scenario.tool.as_ref().is_some_and(|tool| tool.program == Program::JavaApplication) {
+            return Err(BenchError::target(floor.to_string(), "it cannot share partitions among the members of a group"));
+        }
         live.line(&format!("target {floor}"));
         let mut scenario = scenario.clone();
         scenario.preload.iter_mut().for_each(|preload| preload.drop_caches = false);

@@ -56,7 +56,11 @@ public final class Application {
         }
         try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
             int partitions = producer.partitionsFor(topic).size();
+            long formedByNs = System.nanoTime() + 60_000_000_000L;
             while (ASSIGNED.get(0) + ASSIGNED.get(1) != partitions || Math.abs(ASSIGNED.get(0) - ASSIGNED.get(1)) > 1) {
+                if (System.nanoTime() - formedByNs > 0) {
+                    throw new IllegalStateException("the two consumers have not shared the partitions within a minute");
+                }
                 Thread.sleep(10);
             }
             long startNs = System.nanoTime();
