@@ -60,10 +60,12 @@ fn only_a_whole_log_says_that_the_time_went_outside_the_broker() {
     run(&broker, "topic create orders -p 1").ok();
     produce(&broker, &["orders"], 0);
     produce(&broker, &["orders"], 1_100);
-    let at = now_ms();
     // No request of a busy host explains a delay of an hour.
     let outcomes = |broker: &Broker| ["orders:0@5 --late 20ms", "orders:0@2 --late 1h"].map(|question| outcome(broker, question));
     assert_eq!(outcomes(&broker), ["found", "outside"]);
+    // The very millisecond in which the request ended, as a user would paste it.
+    let found: Value = serde_json::from_str(&run(&broker, "explain orders:0@5 --late 20ms --json").ok()).unwrap();
+    let at = found["requests"][0]["at_ms"].as_i64().unwrap();
     run(&broker, "explain orders:0@6").fails(1, "no record at offset 6");
     run(&broker, "explain orders:1@0").fails(1, "no partition 1");
     run(&broker, "explain orders@0").fails(2, "TOPIC:PARTITION@OFFSET");

@@ -1,7 +1,7 @@
 //! `Report`: the latency of one API over all nodes, with heat map, stacks, shards and the slowest requests. Pure.
 
 use std::cmp::Reverse;
-use std::ops::Range;
+use std::ops::RangeInclusive;
 
 use serde::Serialize;
 
@@ -131,7 +131,7 @@ impl SlowRow {
 
 impl Report {
     /// Adds the requests from the nodes' logs that ended in this time to the slowest, and gives those that are there their offsets.
-    pub fn add_logged(&mut self, logs: &Logs, time: Range<i64>, scope: &Scope) {
+    pub fn add_logged(&mut self, logs: &Logs, time: RangeInclusive<i64>, scope: &Scope) {
         for (node, entry) in logs.entries().filter(|(_, entry)| entry.kind == Kind::Slow) {
             let request = &entry.slowest;
             let has_topic = scope.topic.as_ref().is_none_or(|topic| entry.spans(topic, None).next().is_some());

@@ -90,7 +90,7 @@ pub(crate) fn latency(remote: &Remote, args: &LatencyArgs) -> Result<(), Failure
     let is_wanted = |api: Api| args.api.is_none_or(|wanted| wanted == api);
     logs.nodes.iter_mut().for_each(|log| log.entries.retain(|entry| is_wanted(entry.slowest.api)));
     let mut reports: Vec<Report> = Api::ALL.into_iter().filter(|api| is_wanted(*api)).map(|api| analyze(&samples, api)).collect();
-    reports.iter_mut().for_each(|report| report.add_logged(&logs, from_ms..until_ms, &scope));
+    reports.iter_mut().for_each(|report| report.add_logged(&logs, from_ms..=until_ms, &scope));
     reports.sort_by_key(|report| Reverse(report.verdict.as_ref().map(|verdict| verdict.mean_us)));
     let not_known = samples.not_known();
     let is_counted = not_known.iter().filter(|node| node.is_whole).count() < samples.nodes.len();
