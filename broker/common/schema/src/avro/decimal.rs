@@ -10,7 +10,7 @@ use crate::misfit::Misfit;
 #[derive(Clone, Copy)]
 pub(super) struct Decimal {
     precision: usize,
-    scale: usize,
+    pub(super) scale: usize,
 }
 
 impl Decimal {

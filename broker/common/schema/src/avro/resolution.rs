@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Avro, Body, Field, Named, Primitive, Type, aliases, default, split_name};
+use super::decimal::Decimal;
+use super::{Avro, Body, Field, Named, Primitive, Properties, Type, aliases, default, property, split_name};
 use crate::job::Difference;
 
 pub(super) fn differences(reader: &Avro, writer: &Avro) -> Vec<Difference> {
@@ -48,7 +49,7 @@ impl Resolver<'_> {
                 branches.iter().enumerate().flat_map(|(index, branch)| below(&format!("/{index}"), self.compare(reader, branch))).collect()
             }
             (Type::Union(branches), _) => self.find_branch(branches, writer),
-            (Type::Primitive(reader, _), Type::Primitive(writer, _)) if promotes(*writer, *reader) => Vec::new(),
+            (Type::Primitive(reader, read), Type::Primitive(writer, written)) if promotes(*writer, *reader) => other_unit(read, written),
             (Type::Array(reader, _), Type::Array(writer, _)) => below("/items", self.compare(reader, writer)),
             (Type::Map(reader, _), Type::Map(writer, _)) => below("/values", self.compare(reader, writer)),
             (Type::Named(reader), Type::Named(writer)) => self.compare_once(*reader, *writer),
@@ -59,7 +60,7 @@ impl Resolver<'_> {
     /// Java reads a union branch by branch if the two differ in nothing but namespaces and defaults.
     fn is_alike(&self, reader: &Type, writer: &Type, seen: &mut BTreeSet<(usize, usize)>) -> bool {
         match (reader, writer) {
-            (Type::Primitive(a, _), Type::Primitive(b, _)) => a == b,
+            (Type::Primitive(a, read), Type::Primitive(b, written)) => a == b && other_unit(read, written).is_empty(),
             (Type::Array(a, _), Type::Array(b, _)) | (Type::Map(a, _), Type::Map(b, _)) => self.is_alike(a, b, seen),
             (Type::Union(a), Type::Union(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| self.is_alike(a, b, seen)),
             (Type::Named(a), Type::Named(b)) if !seen.insert((*a, *b)) => true,
@@ -70,7 +71,9 @@ impl Resolver<'_> {
                         a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.name == b.name && self.is_alike(&a.of, &b.of, seen))
                     }
                     (Body::Enum { symbols: a, .. }, Body::Enum { symbols: b, .. }) => a == b,
-                    (Body::Fixed { size: a }, Body::Fixed { size: b }) => a == b,
+                    (Body::Fixed { size: read }, Body::Fixed { size: written }) => {
+                        read == written && other_unit(&a.properties, &b.properties).is_empty()
+                    }
                     _ => false,
                 },
             },
@@ -96,7 +99,9 @@ impl Resolver<'_> {
         for branch in branches {
             match (branch, writer) {
                 _ if self.reader.name_of(branch) == self.writer.name_of(writer) => return Some(self.compare(branch, writer)),
-                (Type::Primitive(read, _), Type::Primitive(written, _)) if promotes(*written, *read) => fallback = Some(Vec::new()),
+                (Type::Primitive(read, _), Type::Primitive(written, _)) if promotes(*written, *read) => {
+                    fallback = Some(self.compare(branch, writer))
+                }
                 (Type::Named(read), Type::Named(written)) => {
                     let (a, b) = (&self.reader.named[*read], &self.writer.named[*written]);
                     if matches!((&a.body, &b.body), (Body::Record { .. }, Body::Record { .. })) {
@@ -146,7 +151,9 @@ impl Resolver<'_> {
                     found.push(difference("MISSING_ENUM_SYMBOLS", "/symbols", reason));
                 }
             }
-            (Body::Fixed { size }, Body::Fixed { size: written }) if size == written => {}
+            (Body::Fixed { size }, Body::Fixed { size: written }) if size == written => {
+                found.extend(other_unit(&reader.properties, &writer.properties))
+            }
             (Body::Fixed { size }, Body::Fixed { size: written }) => {
                 let reason =
                     format!("The size at path '{{path}}' is {size} in the {{reader}} schema, but {written} in the {{writer}} schema");
@@ -200,6 +207,21 @@ fn promotes(writer: Primitive, reader: Primitive) -> bool {
             (writer, reader),
             (Int, Long | Float | Double) | (Long, Float | Double) | (Float, Double) | (String, Bytes) | (Bytes, String)
         )
+}
+
+/// Java reads such numbers without an error, as other amounts or times: 12.50 becomes 1.250.
+fn other_unit(reader: &Properties, writer: &Properties) -> Vec<Difference> {
+    let Some((read, written)) = unit(reader).zip(unit(writer)).filter(|(read, written)| read != written) else { return Vec::new() };
+    vec![type_mismatch(&read, &written)]
+}
+
+/// What the stored integer of a logical type counts.
+fn unit(properties: &Properties) -> Option<String> {
+    if let Some(decimal) = Decimal::of(properties) {
+        return Some(format!("a decimal of scale {}", decimal.scale));
+    }
+    let (_, unit) = property(properties, "logicalType")?.as_str()?.rsplit_once('-')?;
+    ["millis", "micros", "nanos"].contains(&unit).then(|| format!("a time in {unit}"))
 }
 
 fn type_mismatch(reader: &str, writer: &str) -> Difference {

@@ -178,3 +178,24 @@ fn a_few_bytes_cannot_ask_for_endless_work() {
         assert!(decode(&avro(text), &huge, Style::Readable).unwrap_err().contains(why), "{text}");
     }
 }
+
+#[test]
+fn another_scale_or_unit_of_time_is_incompatible_wherever_it_stands() {
+    let decimal =
+        |of: &str, precision: u32, scale: u32| format!(r#"{{{of},"logicalType":"decimal","precision":{precision},"scale":{scale}}}"#);
+    let time = |of: &str, name: &str| format!(r#"{{"type":"{of}","logicalType":"{name}"}}"#);
+    let (bytes, fixed) = (r#""type":"bytes""#, r#""type":"fixed","name":"F","size":8"#);
+    for (reader, writer, is_compatible) in [
+        (decimal(bytes, 9, 3), decimal(bytes, 9, 2), false),
+        (decimal(fixed, 9, 3), decimal(fixed, 9, 2), false),
+        (time("long", "timestamp-micros"), time("long", "timestamp-millis"), false),
+        (time("long", "time-micros"), time("int", "time-millis"), false),
+        (decimal(bytes, 12, 2), decimal(bytes, 9, 2), true),
+        (time("long", "timestamp-millis"), r#""long""#.to_owned(), true),
+    ] {
+        for place in ["TYPE", r#"["null",TYPE]"#, r#"{"type":"array","items":TYPE}"#] {
+            let [reader, writer] = [&reader, &writer].map(|of| place.replace("TYPE", of));
+            assert_eq!(kinds(&avro(&reader), &avro(&writer)).is_empty(), is_compatible, "{reader} reads {writer}");
+        }
+    }
+}
