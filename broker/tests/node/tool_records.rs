@@ -267,3 +267,28 @@ fn options_of_other_tools() {
     run(at, &["topic", "list", "-X", "security.protocol=TLS"], b"").fails_with(2, &["is not one of PLAINTEXT, SSL"]);
     run(at, &["topic", "list", "-X", "bootstrap.server=x"], b"").fails_with(2, &["did you mean bootstrap.servers?"]);
 }
+
+#[test]
+fn a_group_commits_no_record_that_could_not_be_written() {
+    let data = testkit::dir();
+    let settings = ["--shards", "1", "--set", "offsets.topic.num.partitions=1", "--set", "group.initial.rebalance.delay.ms=0"];
+    let broker = testkit::Broker::start(CORELINE, data.path(), &settings);
+    run(broker.addr, &["produce", "orders", "--create"], b"a\nb\n").ok();
+    let words = ["consume", "orders", "-g", "shop", "-o", "earliest", "-e"];
+    let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
+    cli::feed(cli::command(CORELINE, broker.addr, &words).stdout(full), b"").fails(1, "No space left");
+    assert_eq!(run(broker.addr, &words, b"").ok(), "a\nb\n");
+    assert_eq!(run(broker.addr, &words, b"").ok(), "");
+}
+
+#[test]
+fn lost_records_replace_the_values_of_a_compacted_topic_only_if_it_is_named() {
+    let data = testkit::dir();
+    let broker = testkit::Broker::start(CORELINE, data.path(), &["--shards", "1"]);
+    run(broker.addr, &["topic", "create", "prices", "-p", "1", "-c", "cleanup.policy=compact"], b"").ok();
+    let described: Value = serde_json::from_str(&run(broker.addr, &["topic", "describe", "prices", "--json"], b"").ok()).expect("JSON");
+    let lost = serde_json::json!({"topic": "prices", "key": "k", "value": "old", "topic_id": described[0]["id"]}).to_string();
+    run(broker.addr, &["produce", "-f", "json"], lost.as_bytes()).fails(1, "replace newer values");
+    run(broker.addr, &["produce", "prices", "-f", "json"], lost.as_bytes()).ok();
+    assert_eq!(run(broker.addr, &["consume", "prices", "-e"], b"").ok(), "old\n");
+}

@@ -297,17 +297,18 @@ impl Printer {
         fetcher: &mut Fetcher,
         mut is_wanted: impl FnMut(&Fetched<'_>) -> bool,
     ) -> Result<bool, PollError<Failure>> {
-        let before = self.decoding.as_ref().map(|_| fetcher.positions().clone());
+        let before = fetcher.positions().clone();
         let polled = fetcher.poll(&mut session.cluster, |record| match is_wanted(record) {
             true => Ok(if self.print(&mut session.out, record)? { Want::More } else { Want::Enough }),
             false => Ok(Want::NotThis),
         });
-        let polled = self.print_waiting(&mut session.out).map_err(PollError::Each).and(polled);
-        // The fetcher has passed records that waited and are not printed. A group must not commit those.
-        if let (Err(PollError::Each(_)), Some(before)) = (&polled, before) {
+        let printed = self.print_waiting(&mut session.out);
+        let polled = printed.and(session.out.flush()).map_err(PollError::Each).and(polled);
+        // The fetcher has passed records that never left the buffers. A group must not commit those.
+        if matches!(polled, Err(PollError::Each(_))) {
             fetcher.assign(before);
         }
-        session.out.flush().map_err(PollError::Each).and(polled)
+        polled
     }
 
     /// Prints a record, or keeps it for [`Printer::print_waiting`]; false if it was the last one.

@@ -10,6 +10,7 @@ use super::placement::{Origin, Placement};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
 use crate::client::{ClientError, Cluster, Partition};
+use crate::config::rows::{self, Resource};
 use crate::decode::Part;
 use crate::decode::encode::Encoder;
 use crate::failure::Failure;
@@ -262,14 +263,20 @@ impl Sender {
             self.names =
                 Some(all.into_iter().map(|topic| (coreline_wire::TopicId(topic.id.into_bytes()).to_string(), topic.name)).collect());
         }
-        if let Some(name) = self.names.as_ref().and_then(|names| names.get(id)) {
-            return Ok(name.clone());
-        }
+        let why = match self.names.as_ref().and_then(|names| names.get(id)).cloned() {
+            // A topic that has got records has passed this check.
+            Some(name) if self.counts.contains_key(&name) || !is_compacted(session, &name) => return Ok(name),
+            Some(name) => format!(
+                "topic '{name}' is compacted, so its lost records would replace newer values and deletions of their keys; read them with \
+                 `coreline log lost DIR --topic {name}`, and pipe those that still count into `coreline produce {name} -f json`"
+            ),
+            None => format!(
+                "a record is of topic '{former}' with the id {id}, which is deleted, shrunk or hidden from you; bring it back with \
+                 `coreline topic undelete`, or name the topic that is to get the records: `coreline produce TOPIC -f json`"
+            ),
+        };
         self.flush(session)?;
-        Err(Failure::Failed(format!(
-            "a record is of topic '{former}' with the id {id}, which is deleted, shrunk or hidden from you; bring it back with \
-             `coreline topic undelete`, or name the topic that is to get the records: `coreline produce TOPIC -f json`"
-        )))
+        Err(Failure::Failed(why))
     }
 
     fn place_key(&mut self, session: &mut Session, topic: &str, count: u32, key: &[u8], origin: Origin) -> i32 {
@@ -392,4 +399,10 @@ fn partition_count(session: &mut Session, topic: &str, target: &Target) -> Resul
 
 fn no_partition(topic: &str, index: i32, count: u32) -> Failure {
     Failure::Failed(format!("topic '{topic}' has no partition {index}, only 0 to {}", i64::from(count) - 1))
+}
+
+/// False also if the user may not see the topic's settings.
+fn is_compacted(session: &mut Session, topic: &str) -> bool {
+    let settings = rows::describe(&mut session.cluster, &Resource::Topic(topic.to_owned()), None).unwrap_or_default();
+    settings.iter().any(|row| row.name == "cleanup.policy" && row.value.as_ref().is_some_and(|policy| policy.contains("compact")))
 }
