@@ -1,6 +1,6 @@
 //! The task that gives a busy shard's tails and journal slabs, lets tails keep flushed records in spare memory, and returns both.
 //!
-//! Another thread touches new slabs, so no append waits for a page fault. Only a bulk load takes what it needs by itself: it would be
+//! Another thread touches new slabs, so no append waits for a page fault. Only a flood takes what it needs by itself: it would be
 //! faster than that thread, and memory from the allocator would be touched besides. `spare_plan.rs` decides on the amounts. The task sleeps
 //! while the shard is not busy and has no slab. It also sets the terms of loans (`lending_plan.rs`), and has lent slabs renewed.
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::lending_plan::{Round, lent_bytes_max};
 use super::shard_logs::ShardLogs;
-use super::spare_plan::{Credit, Held, Missed, Needed, is_bulk, is_growth_quiet, pages, share};
+use super::spare_plan::{Held, Missed, Needed, is_flood, is_growth_quiet, pages, share};
 use super::tail_memory::{BUSY_BYTES, CACHED_PART};
 use crate::io::Disk;
 use crate::io::host_memory::HostMemory;
@@ -96,7 +96,7 @@ async fn supply_when_busy<D: Disk, Never>(store: &ShardLogs<D>, has_objective: i
 /// Ends when the shard has been calm for long. `first` stands for the bytes of the round before.
 async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool, renewal: &Cell<Duration>, mut first: u64) {
     let (memory, slabs, budget) = (&store.memory, store.memory.pool().slabs(), store.config.tail_budget_bytes);
-    let (mut stake, mut credit, mut host, mut calm, mut peak) = (Stake::new(), Credit::default(), HostMemory::default(), 0, 0);
+    let (mut stake, mut host, mut calm, mut peak) = (Stake::new(), HostMemory::default(), 0, 0);
     let (mut next_look, mut last_cost, mut journal_has_slab) = (Duration::ZERO, Duration::ZERO, false);
     let (mut last_huge_cost, mut missed) = (Duration::ZERO, Missed::default());
     memory.take_read_from_files();
@@ -104,10 +104,9 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
     while calm <= CALM_ROUNDS || (calm <= STALE_ROUNDS && slabs.bytes() > 0) {
         let (arrived, next_round) = (memory.take_arrived() + std::mem::take(&mut first), store.disk.now() + ROUND);
         calm = if arrived >= BUSY_BYTES { 0 } else { calm + 1 };
-        credit.earn(arrived);
         missed.add_round(arrived, memory.take_read_from_files());
         note_appended(arrived, ROUND);
-        slabs.grow_on_demand(if is_bulk(arrived) { budget } else { 0 }, pages(has_objective(), last_huge_cost));
+        slabs.grow_on_demand(if is_flood(arrived) { budget } else { 0 }, pages(has_objective(), last_huge_cost));
         let journaled_before = std::mem::replace(&mut journaled, store.journal.stats().data_bytes);
         // The entries of placed runs are small.
         let is_journal_busy = journaled - journaled_before >= JOURNAL_BUSY_BYTES.max(arrived / 2) && !store.journal.has_shared_frames();
@@ -145,10 +144,11 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
             store.disk.compute(|| drop(surplus)).await;
         }
         while calm == 0 && slabs.free_bytes() < 2 * ready && store.disk.now() < next_round {
-            let is_needed = !is_bulk(arrived) && slabs.free_bytes() < ready && slabs.bytes() < ready + needed.cached;
-            let is_affordable = (credit.is_left() || slabs.bytes() < justified) && is_growth_quiet(last_cost, arrived);
+            let is_needed = !is_flood(arrived) && slabs.free_bytes() < ready && slabs.bytes() < ready + needed.cached;
+            // Clearing pages costs about as much as reading them from the disk, so none are taken in case somebody will read.
+            let is_earned = slabs.bytes() < justified && is_growth_quiet(last_cost, arrived);
             let is_asked_for = store.config.tail_spare_bytes.is_some_and(|bytes| bytes > 0);
-            if slabs.bytes() + SLAB_BYTES > working.saturating_add(spare) || !(is_needed || is_affordable || is_asked_for) {
+            if slabs.bytes() + SLAB_BYTES > working.saturating_add(spare) || !(is_needed || is_earned || is_asked_for) {
                 break;
             }
             let pages = pages(has_objective, last_huge_cost);
@@ -158,7 +158,6 @@ async fn supply<D: Disk>(store: &ShardLogs<D>, has_objective: &impl Fn() -> bool
             if pages == Pages::Huge {
                 last_huge_cost = cost;
             }
-            credit.spend(if is_needed || slabs.bytes() <= justified { Duration::ZERO } else { cost });
         }
         store.disk.sleep(next_round.saturating_sub(store.disk.now())).await;
     }

@@ -8,18 +8,13 @@ use crate::io::slabs::{Pages, SLAB_BYTES};
 
 /// Spare memory is at most this part of all, and as much stays available for others.
 const HOST_PART: usize = 4;
-/// New memory may cost a nanosecond for so many appended bytes: 0.125 s per GB, about what reading them from the disk would cost. Zeroing
-/// huge pages takes less. A virtual machine that has to get each page from its host takes ten times as much, and so grows slowly.
-const BYTES_PER_NANOSECOND: u64 = 8;
-/// Unused time counts up to this much.
-const CREDIT_NS_MAX: i64 = 100_000_000;
 /// A slab that takes longer is dear: each of its huge pages holds a CPU, perhaps a shard's, for over a millisecond.
 pub(super) const CHEAP_SLAB: Duration = Duration::from_millis(4);
 /// Bytes in a round from which a load is bulk: 32 MiB/s.
 const BULK_BYTES: u64 = 8 << 20;
+/// Bytes in a round from which records may come faster than another thread touches pages for them: 512 MiB/s.
+const FLOOD_BYTES: u64 = 128 << 20;
 
-/// Under a bulk load dear pages count so many times. Each holds up all requests in flight, and those must stay rarer than one in a hundred.
-const DEAR_TIMES: u32 = 8;
 /// Flushed records that a bulk load keeps for its readers, unless appends need their slab (`TailMemory::reuse_a_slab`).
 const CACHED_BYTES_MIN: usize = 2 * SLAB_BYTES;
 
@@ -77,8 +72,14 @@ pub(super) fn pages(has_objective: bool, last_huge_slab_cost: Duration) -> Pages
 }
 
 /// Whether a round with so many bytes is one of a bulk load.
-pub(super) fn is_bulk(appended_bytes: u64) -> bool {
+fn is_bulk(appended_bytes: u64) -> bool {
     appended_bytes >= BULK_BYTES
+}
+
+/// Whether appends map their own slabs after a round with so many bytes. Each new huge page can then hold the shard for milliseconds,
+/// which only a load that queues anyway can afford.
+pub(super) fn is_flood(appended_bytes: u64) -> bool {
+    appended_bytes >= FLOOD_BYTES
 }
 
 /// The spare memory that has proved its worth, whatever it costs: as much as consumers have had to read from files.
@@ -100,25 +101,6 @@ impl Missed {
         // Chunks have unused ends, and the next backlog will not be exactly as long.
         let wanted = self.bytes.saturating_add(self.bytes / 4).min(spare);
         if wanted < SLAB_BYTES { 0 } else { working + wanted }
-    }
-}
-
-/// CPU time that may be spent on new memory.
-#[derive(Debug, Default)]
-pub(super) struct Credit(i64);
-
-impl Credit {
-    pub(super) fn earn(&mut self, appended_bytes: u64) {
-        self.0 = self.0.saturating_add_unsigned(appended_bytes / BYTES_PER_NANOSECOND).min(CREDIT_NS_MAX);
-    }
-
-    pub(super) fn spend(&mut self, time: Duration) {
-        let time = if time > CHEAP_SLAB { time * DEAR_TIMES } else { time };
-        self.0 = self.0.saturating_sub(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
-    }
-
-    pub(super) fn is_left(&self) -> bool {
-        self.0 > 0
     }
 }
 
@@ -167,18 +149,5 @@ mod tests {
         assert_eq!([after(400, 0, 9000), after(0, 4, 9000)], [0, 0], "consumers keep up");
         assert_eq!([after(0, 96, 9000), after(0, 5000, 9000)], [135, 510]);
         assert_eq!([after(0, 0, 200), after(0, 0, 0)], [210, 0], "the host needs it");
-    }
-
-    #[test]
-    fn cheap_memory_keeps_up_with_the_records_and_dear_memory_does_not() {
-        let megabytes_of_1000 = |cost_us| {
-            let mut credit = Credit::default();
-            let grows = |_: &u32| {
-                credit.earn(1_000_000);
-                credit.is_left().then(|| credit.spend(Duration::from_micros(cost_us))).is_some()
-            };
-            (0..1000).filter(grows).count()
-        };
-        assert_eq!([megabytes_of_1000(80), megabytes_of_1000(1250)], [1000, 100]);
     }
 }

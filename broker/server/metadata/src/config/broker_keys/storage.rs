@@ -35,9 +35,8 @@ subject! {
     tail_memory_bytes: i64 =
         "tail.memory.bytes" => Spec::new("268435456").at_least(1024 * 1024).unit(Unit::Bytes);
     /// Further memory per shard in which recent records stay for consumers, from a load of 4 MiB/s until ten minutes after it. With -1
-    /// the shards share up to a quarter of the host's or the cgroup's memory, give it back when less than a quarter is available, and
-    /// spend at most 0.125 CPU seconds per GB of records on getting it, or more once consumers have had to read from files. -1 means none
-    /// if `tail.memory.bytes` is below its default. Coreline's own.
+    /// the shards take as much as consumers have had to read from files, up to a quarter of the host's or the cgroup's memory, and give
+    /// it back when less than a quarter is available. -1 means none if `tail.memory.bytes` is below its default. Coreline's own.
     tail_spare_bytes: i64 = "tail.spare.bytes" => Spec::new("-1").at_least(-1).unit(Unit::Bytes);
     /// Whether plain sockets get the pages of recent records instead of a copy. With `auto` they do, except under the congestion control
     /// BBR. Coreline's own.
