@@ -33,16 +33,14 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 }
 
 async fn beat(shard: &Shard, request: ShareHeartbeat) -> ConsumerHeartbeatAnswer {
-    let group = request.group_id.clone();
+    let (group, is_leaving) = (request.group_id.clone(), request.member_epoch < 0);
     let image = shard.image();
     let subscribed = Vec::from_iter(request.topics.iter().flatten().filter_map(|name| image.topic_id(name)));
     let answer = shard.groups.share_heartbeat(request).await;
-    let Some(mut assignment) = answer.assignment.clone() else { return answer };
-    // The group meets a topic when a member subscribes, also if a large group puts the assignment off.
-    for topic in subscribed {
-        assignment.entry(topic).or_default();
+    if !answer.error.is_ok() || is_leaving {
+        return answer;
     }
-    match starts::fix(shard, &group, &assignment).await {
+    match starts::fix(shard, &group, answer.assignment.clone().unwrap_or_default(), &subscribed).await {
         Ok(()) => answer,
         // The member repeats its request as after a lost response, and gets the assignment then.
         Err(error) => {

@@ -328,9 +328,8 @@ fn only_acquired_records_are_sent_and_a_quota_costs_no_delivery() {
 }
 
 #[test]
-fn a_group_that_reads_committed_gets_neither_open_nor_aborted_transactions() {
+fn by_default_a_group_gets_neither_open_nor_aborted_transactions() {
     play(&[SETTINGS[0], "transaction.state.log.num.partitions=1"], &[], async |scene| {
-        scene.configure(&[("share.isolation.level", "read_committed")]).await;
         let (mut instance, mut client, coordinator) = super::transactions::start(&scene, "one", true).await;
         let mut session = scene.session(scene.replicas[0], "a").await;
         for commits in [false, true] {

@@ -37,7 +37,7 @@ settings! {
         share_auto_offset_reset: String = "share.auto.offset.reset" => Spec::new("latest").check(check_share_start).dynamic();
         /// Whether a share group gets records of open and aborted transactions.
         share_isolation_level: String = "share.isolation.level" =>
-            Spec::new("read_uncommitted").one_of(&["read_committed", "read_uncommitted"]).dynamic();
+            Spec::new("read_committed").one_of(&["read_committed", "read_uncommitted"]).dynamic();
         /// A record that is not acknowledged for this long is delivered again.
         share_record_lock_duration_ms: i32 = "share.record.lock.duration.ms" =>
             Spec::new("30000").at_least(1000).unit(Unit::Ms).dynamic().synonym("group.share.record.lock.duration.ms");

@@ -75,7 +75,7 @@ async fn first_offset(shard: &Rc<Shard>, queue: &ShareQueue, state: &Value, foun
     let mut backoff = Backoff::default();
     // A group needs no heartbeat before its first fetch, so it may meet the topic here.
     let met = loop {
-        match starts::meet(shard, &group, id.topic, async |_| {}).await {
+        match starts::meet(shard, &group, id.topic, starts::Arrival::Subscription, async |_| {}).await {
             Ok(met) => break met,
             Err(error) => failed(shard, queue, error, &mut backoff).await,
         }

@@ -51,7 +51,7 @@ pub enum Request {
     /// A call for the leader of a partition.
     Call(calls::Call),
     /// Fix where this group starts in these partitions.
-    FixStarts(Arc<str>, starts::Assignment),
+    FixStarts(Arc<str>, Vec<starts::Wanted>),
 }
 
 /// The reply to a [`Request`].
@@ -129,7 +129,7 @@ pub fn serve(shard: Rc<Shard>, request: Request) -> BoxedFuture<ShardReply> {
             Request::Replace(group, member) => Reply::Replaced(share.sessions.replace((&group, &member)), share.sessions.count()),
             Request::Continue(group, member, change) => Reply::Continued(share.sessions.change((&group, &member), &change)),
             Request::Call(call) => Reply::Called(calls::carry_out(&shard, call).await),
-            Request::FixStarts(group, assignment) => Reply::StartsFixed(Box::pin(starts::fix_here(&shard, &group, &assignment)).await),
+            Request::FixStarts(group, topics) => Reply::StartsFixed(Box::pin(starts::fix_here(&shard, &group, &topics)).await),
         }))
     })
 }

@@ -31,6 +31,18 @@ const ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// The partitions of a member, by topic.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
 
+/// How a group comes to a topic that it has not met before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// A member names a topic that exists.
+    Subscription,
+    /// The topic has appeared since a member named it, so none of its records is from before the group's time.
+    Creation,
+}
+
+/// A topic, and the partitions of it that a member is to get.
+pub type Wanted = (TopicId, Arrival, BTreeSet<i32>);
+
 /// The origin of a group in a topic.
 pub(super) struct Met {
     pub(super) origin: Origin,
@@ -39,22 +51,31 @@ pub(super) struct Met {
 }
 
 /// Fixes the starts in an assignment. After an error the member must not get it, because its first fetch would choose too late.
-pub async fn fix(shard: &Shard, group: &str, assignment: &Assignment) -> Result<(), ErrorCode> {
+///
+/// `named` are the existing topics that this very heartbeat subscribes to. Any other one existed at an earlier heartbeat, which has fixed
+/// its origin, or was created since.
+pub async fn fix(shard: &Shard, group: &str, mut assignment: Assignment, named: &[TopicId]) -> Result<(), ErrorCode> {
+    // Also if a large group puts the assignment off.
+    let mut topics = Vec::from_iter(named.iter().map(|id| (*id, Arrival::Subscription, assignment.remove(id).unwrap_or_default())));
+    topics.extend(assignment.into_iter().map(|(id, partitions)| (id, Arrival::Creation, partitions)));
+    if topics.is_empty() {
+        return Ok(());
+    }
     // All members of a group use one node. On one shard of it, they wait for the first of them.
-    match serve::ask(shard, ShardId::METADATA, serve::Request::FixStarts(group.into(), assignment.clone())).await {
+    match serve::ask(shard, ShardId::METADATA, serve::Request::FixStarts(group.into(), topics)).await {
         Ok(serve::Reply::StartsFixed(outcome)) => outcome,
         _ => Err(ErrorCode::CoordinatorNotAvailable),
     }
 }
 
 /// Carries out [`fix`].
-pub(super) async fn fix_here(shard: &Rc<Shard>, group: &Arc<str>, assignment: &Assignment) -> Result<(), ErrorCode> {
-    let fixes = stream::iter(assignment).map(|(topic, partitions)| fix_topic(shard, group, *topic, partitions));
+pub(super) async fn fix_here(shard: &Rc<Shard>, group: &Arc<str>, topics: &[Wanted]) -> Result<(), ErrorCode> {
+    let fixes = stream::iter(topics).map(|topic| fix_topic(shard, group, topic));
     fixes.buffer_unordered(CALLS_AT_ONCE).try_collect().await
 }
 
-async fn fix_topic(shard: &Rc<Shard>, group: &Arc<str>, topic: TopicId, assigned: &BTreeSet<i32>) -> Result<(), ErrorCode> {
-    let origin = match meet(shard, group, topic, async |partitions| store_ends(shard, group, partitions).await).await {
+async fn fix_topic(shard: &Rc<Shard>, group: &Arc<str>, &(topic, arrival, ref assigned): &Wanted) -> Result<(), ErrorCode> {
+    let origin = match meet(shard, group, topic, arrival, async |partitions| store_ends(shard, group, partitions).await).await {
         Ok(met) => met.origin,
         // The member's next assignment is without this topic.
         Err(ErrorCode::UnknownTopicId) => return Ok(()),
@@ -72,6 +93,7 @@ pub(super) async fn meet(
     shard: &Rc<Shard>,
     group: &Arc<str>,
     topic: TopicId,
+    arrival: Arrival,
     at_end: impl AsyncFnOnce(&[TopicPartition]),
 ) -> Result<Met, ErrorCode> {
     let deadline = time::now() + PATIENCE;
@@ -91,7 +113,10 @@ pub(super) async fn meet(
     if partitions.is_empty() {
         return Err(ErrorCode::UnknownTopicId);
     }
-    let setting = terms(shard, group).settings.share_start();
+    let setting = match terms(shard, group).settings.share_start() {
+        ShareStart::Latest if arrival == Arrival::Creation => ShareStart::Earliest,
+        setting => setting,
+    };
     let fresh = Origin::new(setting, partitions.len() as i32, time::now_ms());
     let origin = if is_in_use(shard, group, &partitions, deadline).await? { Origin::EVERYTHING } else { fresh };
     match persist(shard, key.clone(), Step::Write(Stamp::NONE, Arc::new(origin.to_snapshot())), deadline).await {
