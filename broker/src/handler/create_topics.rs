@@ -5,7 +5,8 @@
 //! - v6: THROTTLING_QUOTA_EXCEEDED (KIP-599)
 //! - v7: the response has the topic id
 //!
-//! When the response is sent, the topic has leaders and is usable on every connection.
+//! When the response is sent, the topic has leaders and is usable on every connection of this node. `cluster/rpc/forward.rs` takes the
+//! request to the active controller, and waits for that.
 
 use std::rc::Rc;
 

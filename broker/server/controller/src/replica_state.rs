@@ -253,7 +253,7 @@ impl<'a> ReplicaState<'a> {
     }
 
     /// Finds a leader if there is none: from the ISR, else from the ELR. Otherwise the partition waits, unless `unclean` allows a loss or
-    /// nobody is left to wait for and the last leader is back.
+    /// nobody is left to wait for and the last leader, or the holder of a restored copy, is back.
     pub(super) fn elect(&mut self, unclean: bool) {
         let members = self.now.isr.iter().chain(&*self.now.elr).copied();
         let is_decidable = self.now.is_complete_among(members.filter(|id| self.nodes.can_lead(self.id, *id)));

@@ -5,7 +5,8 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `tasks.rs` | the loops: fencing, at once or after a session; changes of the voters; maintenance, and raising the feature levels |
+//! | `tasks.rs` | the start of all loops; changes of the voters; maintenance, and raising the feature levels |
+//! | `fencing.rs` | fencing, at once or after a session |
 //! | `sessions.rs` | when a session ends, and when a node is steady enough to get its partitions back; pure |
 //! | `voters.rs` | which nodes vote, and which one takes over from a leader that stops; pure |
 //! | `reach.rs` | a leader that has lost its link to one node gives way to a voter that reaches it |
@@ -15,6 +16,7 @@
 
 mod absences;
 pub(super) mod admission;
+mod fencing;
 pub(super) mod reach;
 mod repair;
 pub(super) mod sessions;

@@ -27,7 +27,7 @@ pub(super) struct Census {
 /// The place of an empty node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Vacancy {
-    /// That of the stopped node at its address, or else a new one. The controller decides.
+    /// That of the stopped node at its address, or else a new one: `broker/server/controller/src/registration.rs` decides.
     ByAddress,
     /// That of this node.
     Of(BrokerId),

@@ -2,7 +2,7 @@
 //!
 //! Every registered log is a member. One of them votes in a cluster of one or two nodes, three from three nodes on, five on request. A
 //! voter stays until its log is replaced, its node is decommissioned, or another can vote that is in an emptier rack or takes the place of
-//! a node under repair. Only a node that is live and has caught up gets a vote.
+//! a node under repair (`absences.rs`). Only a node that is live and has caught up gets a vote.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! The controller fences a node one session after its last heartbeat. An answer therefore counts from the moment when the heartbeat was
 //! sent, and only once the node has the metadata that the controller had then: they may say that it was fenced before.
+//!
+//! Writes need no lease, because they need followers. Without one, a group coordinator stops answering (the data plane's
+//! `shard/group/fence.rs`).
 
 use std::time::{Duration, Instant};
 

@@ -6,12 +6,12 @@
 //! | file | has |
 //! |---|---|
 //! | `register.rs` | the start, step by step, up to the registration; when a metadata log is set aside |
-//! | `bootstrap.rs` | whether an empty node founds a cluster, joins one or waits; pure |
+//! | `bootstrap.rs`, `seeds.rs` | whether an empty node founds a cluster, joins one or waits, pure; and its questions to the nodes of `--join` |
 //! | `discovery.rs` | the address of a member, the search for the leader, and how an old copy of a directory is recognized |
 //! | `copied_log.rs` | whether the metadata log of a copied directory may vote |
 //! | `ran_alone.rs` | a directory that has run alone and is now started with `--join` |
 //! | `heartbeat.rs` | heartbeats, the report of a full or hung disk, unfencing, and the controlled stop |
-//! | `lease.rs` | how long a node without an answer may trust that it still leads its partitions; pure |
+//! | `lease.rs` | how long a node without an answer may trust that it still coordinates its groups; pure |
 
 mod bootstrap;
 mod copied_log;
@@ -20,3 +20,4 @@ mod heartbeat;
 pub(super) mod lease;
 pub(super) mod ran_alone;
 pub mod register;
+mod seeds;

@@ -32,7 +32,6 @@ use futures_util::StreamExt;
 use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 
-use super::bootstrap::{self, Neighbour, Step};
 use super::copied_log::{CopiedLog, LogPlan};
 use super::discovery::{Leader, REPLY_WITHIN};
 use super::ran_alone;
@@ -43,14 +42,11 @@ use crate::cluster::rpc::raft_transport::RaftTransport;
 use crate::cluster::{Member, Node, TICK};
 use crate::controller::Controller;
 use crate::controller::api::NodeRegistration;
-use crate::join::join_all;
 use crate::quorum::types::LogId;
 use crate::quorum::{QuorumConfig, QuorumError, QuorumHandle, log_file, member};
 
 /// Time for the reply to a registration. Then it is sent again, which changes nothing if it was made.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(10);
-/// An empty node waits this long for those before it in `--join` to get their ids.
-const TURN_WITHIN: Duration = Duration::from_secs(3);
 /// A start waits this long for the others to say that its directory is an old copy. It is less than the shortest election timeout.
 const ASKED_WITHIN: Duration = Duration::from_millis(250);
 /// The directory of a metadata log that was replaced, in the data directory.
@@ -67,18 +63,18 @@ pub struct Presence {
 
 /// A node between its start and its registration.
 pub struct NodeStartup<D: Disk> {
-    node: Rc<Node<D>>,
-    disk: D,
-    dir: DataDir,
+    pub(super) node: Rc<Node<D>>,
+    pub(super) disk: D,
+    pub(super) dir: DataDir,
     presence: Presence,
     /// `None` until the directory is formatted.
-    meta: Option<Meta>,
+    pub(super) meta: Option<Meta>,
     /// `None` while the directory belongs to no cluster.
-    file: Option<NodeFile>,
+    pub(super) file: Option<NodeFile>,
     /// Number of nodes that have answered this one while it was empty.
-    neighbours: usize,
+    pub(super) neighbours: usize,
     /// The directory has run alone and was emptied by this start.
-    emptied: bool,
+    pub(super) emptied: bool,
     /// The port between nodes is open. Before that, nobody could reach a controller here.
     listens: bool,
     /// Whether the directory is a copy, until the controller knows.
@@ -314,7 +310,7 @@ impl<D: Disk> NodeStartup<D> {
     }
 
     /// Puts what the directory says into the Hello.
-    fn introduce(&self) {
+    pub(super) fn introduce(&self) {
         self.node.peers.identity().change(|hello| {
             if let Some(meta) = &self.meta {
                 (hello.node_id, hello.directory) = (BrokerId::new(meta.node_id), meta.directory_id);
@@ -327,14 +323,14 @@ impl<D: Disk> NodeStartup<D> {
     }
 
     /// Formats the directory, or checks that it is this node's.
-    async fn format(&mut self, id: BrokerId) -> Result<(), Fatal> {
+    pub(super) async fn format(&mut self, id: BrokerId) -> Result<(), Fatal> {
         let wanted = Meta { cluster_id: String::new(), node_id: id.get(), directory_id: self.node.peers.identity().get().directory };
         self.meta = Some(stored(self.dir.open_or_format(&self.disk, &wanted).await)?);
         self.introduce();
         Ok(())
     }
 
-    async fn open_log(&self, member: u64, founds: bool) -> Result<(), QuorumError> {
+    pub(super) async fn open_log(&self, member: u64, founds: bool) -> Result<(), QuorumError> {
         let node = &self.node;
         assert!(node.member().is_none(), "the metadata log of member {member} is opened while another one is open");
         let id = node.peers.identity().get().node_id;
@@ -351,54 +347,9 @@ impl<D: Disk> NodeStartup<D> {
         Ok(())
     }
 
-    async fn set_log_aside(&self) -> Result<(), Fatal> {
+    pub(super) async fn set_log_aside(&self) -> Result<(), Fatal> {
         assert!(self.node.member().is_none(), "the metadata log is moved while it is open");
         stored(member::set_aside(&self.disk, &self.dir.quorum(), &self.dir.root().join(OLD_LOG)).await)
-    }
-
-    /// Asks the nodes of `--join` until this one can join a cluster or found one.
-    async fn find_cluster(&mut self) -> Result<(), Fatal> {
-        let (node, mut notice) = (Rc::clone(&self.node), Notice::new());
-        let (own, addresses) = (node.peers.identity().get().incarnation, node.config.join_addresses());
-        let ask = async |address: &String| {
-            let answer = node.ask(address).await.map(|(link, found)| Neighbour {
-                incarnation: link.other().incarnation,
-                cluster_id: link.other().cluster_id.clone(),
-                numbered: link.other().node_id != BrokerId::NONE,
-                first: found.first,
-            });
-            (address.clone(), answer)
-        };
-        let mut turn_by = None;
-        loop {
-            let answers = join_all(addresses.iter().map(ask)).await;
-            node.first.set(answers.first().and_then(|(_, answer)| Some(answer.as_ref().ok()?.incarnation)));
-            self.neighbours = bootstrap::count(&answers);
-            // A node that has run alone, or that is given the id of its new cluster, may name only itself, and be joined later.
-            let may_be_alone = self.emptied || node.config.cluster_founding_id.is_some();
-            let stays_alone = may_be_alone && answers.iter().all(|(_, answer)| answer.as_ref().is_ok_and(|node| node.incarnation == own));
-            match if stays_alone { Step::Found } else { bootstrap::decide(own, &answers) } {
-                Step::Join(_) if !bootstrap::is_next(own, &answers) && time::now() < *turn_by.get_or_insert(time::now() + TURN_WITHIN) => {
-                    clock::sleep(TICK / 2).await;
-                }
-                Step::Join(cluster_id) => {
-                    self.file = Some(NodeFile { cluster_id, generation: 0, epoch: -1, clean: false });
-                    self.introduce();
-                    return Ok(());
-                }
-                Step::Found => {
-                    tracing::info!(nodes = self.neighbours, "all nodes of --join are empty: founding a cluster");
-                    let id = self.meta.as_ref().map_or(node.config.broker_id(), |meta| BrokerId::new(meta.node_id));
-                    self.format(id).await?;
-                    self.set_log_aside().await?;
-                    self.open_log(new_member_id()?, true).await.map_err(judge_quorum)?;
-                    let file = self.file.insert(NodeFile { cluster_id: String::new(), generation: 0, epoch: -1, clean: false });
-                    return stored(file.write(&self.disk, &self.dir).await);
-                }
-                Step::Wait(why) => notice.wait(&node.lifecycle, &why).await,
-                Step::GiveUp(why) => return Err(Fatal::new(why)),
-            }
-        }
     }
 
     /// Registers this run of the node, and waits until its metadata have the registration. `damaged` are its replicas that may lack
@@ -547,14 +498,14 @@ impl<D: Disk> NodeStartup<D> {
 }
 
 /// Says why the start waits: after a second, and then every ten.
-struct Notice(Instant);
+pub(super) struct Notice(Instant);
 
 impl Notice {
-    fn new() -> Notice {
+    pub(super) fn new() -> Notice {
         Notice(time::now() + Duration::from_secs(1))
     }
 
-    async fn wait(&mut self, lifecycle: &Lifecycle, why: &str) {
+    pub(super) async fn wait(&mut self, lifecycle: &Lifecycle, why: &str) {
         if time::now() >= self.0 {
             self.0 = time::now() + Duration::from_secs(10);
             tracing::info!("{why}");
@@ -572,7 +523,7 @@ pub(crate) fn new_member_id() -> Result<u64, Fatal> {
     Ok(random::number().map_err(no_randomness)? >> 2 | 1 << 62)
 }
 
-fn stored<T>(outcome: Result<T, StorageError>) -> Result<T, Fatal> {
+pub(super) fn stored<T>(outcome: Result<T, StorageError>) -> Result<T, Fatal> {
     outcome.map_err(|error| judge_storage(&error))
 }
 

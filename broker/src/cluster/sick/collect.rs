@@ -34,7 +34,7 @@ impl<D: Disk> Node<D> {
             is_withdrawn: vitals.is_withdrawn(),
             stuck_shard: vitals.stuck().map(|(shard, _)| shard.0),
             disk: collector.disk(health::disk_silence(report::DISK_SLOW), self.has_other_disks(), now),
-            has_still_metadata: collector.has_still_metadata(image.position.index, of_controller, limits, now),
+            has_stalled_metadata: collector.has_stalled_metadata(image.position.index, of_controller, limits, now),
             late: collector.late(&late, limits, now),
             drops_large: report::some_of(dropping.map(|link| link.peer.into())),
         }

@@ -29,7 +29,7 @@ pub(in crate::cluster) struct Evidence {
     pub(super) stuck_shard: Option<u16>,
     pub(super) disk: DiskState,
     /// It has applied no metadata for a session, although the controller has more.
-    pub(super) has_still_metadata: bool,
+    pub(super) has_stalled_metadata: bool,
     /// The nodes whose replicas store records later than their peers, in the partitions that this node leads. It may name itself.
     pub(super) late: Vec<BrokerId>,
     /// The nodes that its small packets reach, and its full-size ones do not.
@@ -106,7 +106,7 @@ impl Collector {
     }
 
     /// True if the node has stayed at entry `applied` for a session, while the controller had more.
-    pub(super) fn has_still_metadata(&mut self, applied: u64, of_controller: u64, limits: Limits, now: Instant) -> bool {
+    pub(super) fn has_stalled_metadata(&mut self, applied: u64, of_controller: u64, limits: Limits, now: Instant) -> bool {
         let known = self.behind.filter(|(entry, _)| *entry == applied);
         self.behind = known.or(Some((applied, now))).filter(|_| applied < of_controller);
         self.behind.is_some_and(|(_, since)| now - since >= limits.session)
@@ -149,7 +149,7 @@ mod tests {
     fn metadata_stand_still_only_while_the_node_is_behind_and_applies_nothing() {
         let first = |applied: fn(u64) -> u64| {
             let (mut collector, start) = (Collector::default(), coreline_dataplane::time::now());
-            (0..60).find(|beat| collector.has_still_metadata(applied((*beat).into()), 100, limits(), start + BEAT * *beat))
+            (0..60).find(|beat| collector.has_stalled_metadata(applied((*beat).into()), 100, limits(), start + BEAT * *beat))
         };
         assert_eq!([first(|_| 100), first(|beat| beat), first(|beat| beat.min(10))], [None, None, Some(16)]);
     }

@@ -285,8 +285,8 @@ impl Assessment<'_> {
             return Some(Symptom::Late { witnesses, disk: own.disk });
         }
         // A large entry holds up all nodes alike.
-        let is_alone_in_it = self.witnesses(id).all(|(other, its)| other == id || !its.has_still_metadata);
-        (own.has_still_metadata && is_alone_in_it).then_some(Symptom::StillMetadata(own.disk))
+        let is_alone_in_it = self.witnesses(id).all(|(other, its)| other == id || !its.has_stalled_metadata);
+        (own.has_stalled_metadata && is_alone_in_it).then_some(Symptom::StillMetadata(own.disk))
     }
 }
 
@@ -389,7 +389,7 @@ mod tests {
         let sizes = [2, 3, 4, 5].map(|nodes| play(nodes, 20, SETTINGS, |_, node, _| late(&[node])).last().map_or(0, |(_, all)| all.len()));
         assert_eq!(sizes, [0, 1, 1, 2]);
         assert_eq!(play(3, 20, ProbationSettings { is_enforced: false, ..SETTINGS }, |_, _, _| late(&[3])), []);
-        assert_eq!(play(3, 20, SETTINGS, |_, _, _| Evidence { has_still_metadata: true, ..Evidence::default() }), []);
+        assert_eq!(play(3, 20, SETTINGS, |_, _, _| Evidence { has_stalled_metadata: true, ..Evidence::default() }), []);
         let one_of_several = Evidence { disk: DiskState::OneHung, late: broker_ids(&[3]), ..Evidence::default() };
         assert_eq!(play(3, 20, SETTINGS, |_, _, _| one_of_several.clone()), []);
     }
