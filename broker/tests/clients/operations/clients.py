@@ -1,5 +1,6 @@
 """The five applications with librdkafka. See broker/tests/clients/operations/programs.rs."""
 
+import contextlib
 import itertools
 import os
 import sys
@@ -20,6 +21,8 @@ from confluent_kafka import (
 
 BOOTSTRAP, TOPIC, RESET = sys.argv[1:]
 POLL_S = 0.2
+# Half as long again as transaction.timeout.ms, by which librdkafka must have failed each record.
+MISLAID_S = 90
 wanted: set[str] = set()
 careful: set[str] = set()
 numbers = itertools.count()
@@ -27,6 +30,10 @@ numbers = itertools.count()
 
 def text(record: Message) -> str:
     return (record.value() or b"").decode()
+
+
+class MislaidRecordError(Exception):
+    """librdkafka still counts a record that it neither sends nor lets time out."""
 
 
 class Client:
@@ -77,15 +84,24 @@ class Client:
         producer.flush(5)
 
     def patiently(self, step: Callable[[float], None]) -> None:
+        deadline = time.monotonic() + MISLAID_S
         while True:
             try:
                 return step(5)
             except KafkaException as failure:
                 if not failure.args[0].retriable():
                     raise
+                if "Failed to flush" in failure.args[0].str() and time.monotonic() > deadline:
+                    raise MislaidRecordError from failure
                 self.bear(failure.args[0])
 
     def transact(self) -> None:
+        while self.name in wanted:
+            # As the manual says. No broker can end that wait, because none gets a request.
+            with contextlib.suppress(MislaidRecordError):
+                self.transact_with_one_producer()
+
+    def transact_with_one_producer(self) -> None:
         producer = self.producer({"transactional.id": self.name})
         self.patiently(producer.init_transactions)
         for number in itertools.takewhile(lambda _: self.name in wanted, itertools.count(1)):
