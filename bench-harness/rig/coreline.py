@@ -17,11 +17,17 @@ REPLICATED = "log.durability.class=replicated"
 
 
 def start(
-    stage: Stage, name: str, *settings: str, http_port: int | None = None, has_console: bool = True
+    stage: Stage,
+    name: str,
+    *settings: str,
+    http_port: int | None = None,
+    has_console: bool = True,
+    listeners: Sequence[str] = (),
 ) -> Server:
     """Returns within milliseconds of the node being ready. It keeps the data of that name."""
     port, admin, console = free_port(), free_port(), free_port()
-    options = [f"--listen={HOST}:{port}", f"--admin-listen={HOST}:{admin}"]
+    listen = ",".join([f"PLAINTEXT://{HOST}:{port}", *listeners]) if listeners else f"{HOST}:{port}"
+    options = [f"--listen={listen}", f"--admin-listen={HOST}:{admin}"]
     options.append(f"--console-listen={HOST}:{console}" if has_console else "--console-listen=off")
     if http_port:
         options.append(f"--http-listen={HOST}:{http_port}")
