@@ -3,6 +3,7 @@
 //! The response is sent when changes are durable, and with them the start offsets of its assignment.
 //! While `share.version` is 0, the request fails with UNSUPPORTED_VERSION.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::share::starts;
 use coreline_metadata::feature;
+use coreline_wire::TopicId;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -34,8 +36,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 
 async fn beat(shard: &Shard, request: ShareHeartbeat) -> ConsumerHeartbeatAnswer {
     let (group, is_leaving) = (request.group_id.clone(), request.member_epoch < 0);
-    let image = shard.image();
-    let subscribed = Vec::from_iter(request.topics.iter().flatten().filter_map(|name| image.topic_id(name)));
+    let subscribed = newly_named(shard, &request).await;
     let answer = shard.groups.share_heartbeat(request).await;
     if !answer.error.is_ok() || is_leaving {
         return answer;
@@ -48,6 +49,19 @@ async fn beat(shard: &Shard, request: ShareHeartbeat) -> ConsumerHeartbeatAnswer
             ConsumerHeartbeatAnswer::error(ErrorCode::CoordinatorLoadInProgress, Some(message))
         }
     }
+}
+
+/// The existing topics that a heartbeat adds to its member's subscription.
+async fn newly_named(shard: &Shard, request: &ShareHeartbeat) -> Vec<TopicId> {
+    let image = shard.image();
+    let mut named = Vec::from_iter(request.topics.iter().flatten().filter_map(|name| Some((name, image.topic_id(name)?))));
+    // librdkafka repeats its subscription for as long as it has no partition.
+    if request.member_epoch > 0 && !named.is_empty() {
+        let members = shard.groups.share_describe(request.group_id.clone()).await.members;
+        let before = members.iter().find(|member| member.member_id == request.member_id).map(|member| BTreeSet::from_iter(&member.topics));
+        named.retain(|(name, _)| before.as_ref().is_none_or(|before| !before.contains(name)));
+    }
+    named.into_iter().map(|(_, id)| id).collect()
 }
 
 fn to_coordinator(ctx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareHeartbeat {

@@ -219,13 +219,17 @@ fn a_group_with_offsets_and_no_origin_skips_nothing_in_the_other_partitions() {
 
 #[test]
 fn a_topic_that_a_member_waits_for_starts_at_its_first_record() {
-    play(&SETTINGS, &[], async |scene| {
-        let queue = Queue(scene);
-        let beat = ShareGroupHeartbeatRequest::default().with_group_id(text(GROUP).into()).with_member_id(text("m"));
-        let joined = queue.ask_coordinator(1, beat.clone().with_subscribed_topic_names(Some(vec![text(JOBS).into()]))).await;
-        let queue = Queue::new(queue.0, 2, 3).await;
-        let answer = queue.ask_coordinator(1, beat.with_member_epoch(joined.member_epoch)).await;
-        assert!(answer.assignment.is_some_and(|assignment| !assignment.topic_partitions.is_empty()));
-        assert_eq!((queue.fetch(0).await, queue.fetch(1).await), (vec![0, 1], vec![0, 1]));
-    });
+    // Java names its topics once, and librdkafka until it has a partition.
+    for repeats in [false, true] {
+        play(&SETTINGS, &[], async move |scene| {
+            let (queue, topics) = (Queue(scene), Some(vec![text(JOBS).into()]));
+            let beat = ShareGroupHeartbeatRequest::default().with_group_id(text(GROUP).into()).with_member_id(text("m"));
+            let joined = queue.ask_coordinator(1, beat.clone().with_subscribed_topic_names(topics.clone())).await;
+            let queue = Queue::new(queue.0, 2, 3).await;
+            let beat = beat.with_member_epoch(joined.member_epoch).with_subscribed_topic_names(topics.filter(|_| repeats));
+            let answer = queue.ask_coordinator(1, beat).await;
+            assert!(answer.assignment.is_some_and(|assignment| !assignment.topic_partitions.is_empty()));
+            assert_eq!((queue.fetch(0).await, queue.fetch(1).await), (vec![0, 1], vec![0, 1]));
+        });
+    }
 }

@@ -52,7 +52,7 @@ pub(super) struct Met {
 
 /// Fixes the starts in an assignment. After an error the member must not get it, because its first fetch would choose too late.
 ///
-/// `named` are the existing topics that this very heartbeat subscribes to. Any other one existed at an earlier heartbeat, which has fixed
+/// `named` are the existing topics that this heartbeat adds to a subscription. Any other one existed at an earlier heartbeat, which has fixed
 /// its origin, or was created since.
 pub async fn fix(shard: &Shard, group: &str, mut assignment: Assignment, named: &[TopicId]) -> Result<(), ErrorCode> {
     // Also if a large group puts the assignment off.
