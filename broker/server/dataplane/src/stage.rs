@@ -127,6 +127,12 @@ impl StageStamps {
         }
     }
 
+    /// Takes time out of a stage because a quota has intended it, so that it is no longer part of the request's own time.
+    pub(crate) fn excuse(&mut self, stage: Stage, us: u64) {
+        self.shift(stage, Stage::Park, us);
+        self.owner_wait_us = self.owner_wait_us.min(self.spent_us(Stage::ShardWait));
+    }
+
     /// Notes the throttle time of the response.
     pub fn throttle(&mut self, ms: u64) {
         self.spent_us[Stage::Throttle as usize] = u32::try_from(ms.saturating_mul(1000)).unwrap_or(u32::MAX);

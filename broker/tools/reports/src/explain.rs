@@ -6,12 +6,15 @@ use coreline_health::latency::samples::NAME_CHARS_MAX;
 use coreline_health::latency::{Missing, Scope};
 
 use crate::client::metadata::Topics;
+use crate::client::offsets::LATEST;
 use crate::client::peek::Peek;
 use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
 use crate::latency::ask_each_node;
 
 const NOT_KEPT: &str = "keeps no log of slow requests; only Coreline does, and a release before 0.3.0 needs an upgrade";
+/// Each takes a few requests.
+const SHARE_GROUPS_MAX: usize = 100;
 
 /// What the user adds to the place of a record.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +33,8 @@ pub fn fetch(cluster: &mut Cluster, question: &Question) -> Result<Logs, Failure
     let question = Question { scope: Scope { client, topic: question.scope.topic.clone() }, ..question.clone() };
     let node_of = |(node, _): &(i32, Result<NodeLog, String>)| *node;
     let (answers, missing) = ask_each_node(cluster, TAG, &question, ("the log of slow requests", NOT_KEPT), node_of)?;
-    let mut logs = Logs { nodes: Vec::new(), missing };
+    let mut logs = Logs { missing, ..Logs::default() };
+    logs.unlogged.extend(question.scope.client.and_then(|client| share_consumer(cluster, &client)));
     for (node, answer) in answers {
         match answer {
             Ok(log) => logs.nodes.push(log),
@@ -81,9 +85,29 @@ pub fn record(cluster: &mut Cluster, partition: &Partition, offset: i64, hints: 
     if better != question {
         logs = fetch(cluster, &better)?;
     }
+    logs.unlogged.extend(record.client.as_ref().and_then(|client| share_consumer(cluster, client)));
+    logs.unlogged.extend(stamped.and_then(|_| open_transaction(cluster, partition, offset)));
     let explanation = of_record(&record, &logs);
     if explanation.requests.is_empty() && matches!(peeked, Some(Ok(peeked)) if peeked.is_short) {
         return Err(Failure::Failed(format!("partition {}:{index} has no record at offset {offset} yet", record.topic)));
     }
     Ok(explanation)
+}
+
+/// The sentence for a client that is a member of a share group, as far as the user may see groups.
+fn share_consumer(cluster: &mut Cluster, client: &str) -> Option<String> {
+    let groups = cluster.briefly(|cluster| {
+        let shares = cluster.list_groups().ok()?.into_iter().filter(|listed| listed.kind == "share" && listed.state != "Empty");
+        Some(Vec::from_iter(shares.take(SHARE_GROUPS_MAX).filter_map(|listed| cluster.describe_group(&listed.group).ok()?)))
+    })?;
+    let group = groups.into_iter().find(|group| group.members.iter().any(|member| member.client_id == client))?.group;
+    Some(format!("That client is in the share group '{group}', and the logs have no fetches of share groups."))
+}
+
+/// The sentence for a record that is behind a transaction which is still open. Its fetch has yet to come.
+fn open_transaction(cluster: &mut Cluster, partition: &Partition, offset: i64) -> Option<String> {
+    let stable = cluster.briefly(|cluster| cluster.offsets_at(std::slice::from_ref(partition), LATEST, true)).ok()?.get(partition)?.offset;
+    (stable <= offset).then(|| {
+        format!("The transaction at offset {stable} is still open, so consumers with read_committed wait; see `coreline transaction list`.")
+    })
 }

@@ -32,7 +32,7 @@ impl Coverage {
         if needed.is_empty() {
             needed.extend(logs.nodes.iter().map(|log| log.node).chain(logs.missing.iter().map(|missing| missing.node)));
         }
-        let mut all = Coverage::default();
+        let mut all = Coverage { doubts: logs.unlogged.clone(), ..Coverage::default() };
         let mut too_coarse = None;
         for node in needed {
             let Some(log) = logs.nodes.iter().find(|log| log.node == node) else {

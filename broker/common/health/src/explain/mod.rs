@@ -31,6 +31,8 @@ pub struct Logs {
     pub nodes: Vec<NodeLog>,
     /// The others.
     pub missing: Vec<Missing>,
+    /// Sentences on waits that no log can have.
+    pub unlogged: Vec<String>,
 }
 
 impl Logs {

@@ -20,6 +20,7 @@ const DELIVERY_US_MAX: u64 = 300_000_000;
 const AHEAD_WITHIN_MS: i64 = 100;
 /// Sentences on waits beside the largest.
 const OTHERS_MAX: usize = 2;
+const BACKLOG: &str = "A throttled client falls further behind with each pause, so the quota may have cost this record much more.";
 
 /// The record in question.
 #[derive(Clone, Debug, Default)]
@@ -114,6 +115,7 @@ pub fn of_record(record: &Record, logs: &Logs) -> Explanation {
         Some(ms) => Coverage::of(logs, (ms, ms.saturating_add(SENT_WITHIN_MS)), record.late_us, only),
         None => Coverage { doubts: vec![format!("{} Name the time with --at.", record.why_untimed)], ..Coverage::default() },
     };
+    let backlog = blames.iter().any(|blame| blame.cause == Cause::Quota).then(|| BACKLOG.to_owned());
     if let Some(first) = blames.first().filter(|_| is_explained) {
         let place = match first.part {
             Part::BeforeArrival => "before it arrived",
@@ -124,10 +126,10 @@ pub fn of_record(record: &Record, logs: &Logs) -> Explanation {
         let waited = if first.is_sure { "waited" } else { "has probably waited" };
         let verdict = format!("{name} {waited} up to {} {place}, for {}.", show_us(first.us), first.culprit());
         // A log that is missing may have the record's own request.
-        let gaps = coverage.doubts.into_iter().filter(|_| !first.is_sure);
+        let gaps = backlog.into_iter().chain(coverage.doubts.into_iter().filter(|_| !first.is_sure));
         return Explanation::blaming(first, [verdict].into_iter().chain(details).chain(notes).chain(gaps).collect(), requests);
     }
-    doubts.extend(coverage.doubts);
+    doubts.extend(backlog.into_iter().chain(coverage.doubts));
     if !doubts.is_empty() {
         let verdict = format!("Where the time of {name} went is not known: the logs have no request that explains it, but may lack one.");
         let sentences = [verdict].into_iter().chain(doubts).chain(details).chain(notes).collect();

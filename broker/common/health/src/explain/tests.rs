@@ -11,7 +11,7 @@ const SENT_MS: i64 = 1_000_000;
 fn logs(entries: Vec<Entry>) -> Logs {
     let period = Period { from_ms: 0, until_ms: 2 * SENT_MS, threshold_us: Some(20_000), lines: 0, nodes: vec![1, 2], end: End::Next };
     let log = |node, entries| NodeLog { node, entries, periods: vec![period.clone()], begins_ms: Some(0), ..NodeLog::default() };
-    Logs { nodes: vec![log(1, entries), log(2, Vec::new())], missing: Vec::new() }
+    Logs { nodes: vec![log(1, entries), log(2, Vec::new())], ..Logs::default() }
 }
 
 /// A request with one offset of `orders:0` that began so long after the timestamp and spent all its time in one stage.
@@ -135,4 +135,6 @@ fn a_quota_is_a_cause_only_for_its_own_client() {
     };
     assert_eq!([cause(Some("shop")), cause(None)], [Some(Cause::Quota), None]);
     assert_eq!([3, 7].map(|offset| verdict(&Record { offset, ..record() }, &logs).1), [Some(Cause::Quota), None]);
+    let much_later = Record { offset: 3, late_us: Some(12_000_000), ..record() };
+    assert_eq!(verdict(&much_later, &logs).0, Outcome::NotKnown, "the client's backlog is the quota's doing too");
 }

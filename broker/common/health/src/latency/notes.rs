@@ -35,7 +35,7 @@ pub(super) fn held_back(nodes: &[NodeSamples], api: Api, all: Percentiles, stand
     let candidates = nodes.iter().filter_map(|node| of_requests(node, api, limit_us)).chain(standstills.iter().map(of_standstill));
     let (node, share, longest_us) = candidates.filter(|(_, share, _)| *share >= TAIL_SHARE).max_by(|a, b| a.1.total_cmp(&b.1))?;
     let sentence = format!(
-        "Few requests stand for many: node {node} was slow {} of the time, but for under 1 % of the requests, because clients hold records \
+        "Few requests stand for many: node {node} was slow {} of the time in which it had requests, but for under 1 % of the requests, because clients hold records \
          back while they wait. Their p99 may be up to {}.",
         show_share(share),
         show_us(longest_us)

@@ -46,6 +46,23 @@ pub(crate) struct Muted {
     pub(crate) until_us: u64,
 }
 
+impl Muted {
+    /// The stages of a request that may have lain in its socket meanwhile. It has that time in the stages before its start, and the
+    /// result has it in `throttle`.
+    #[cold]
+    pub(crate) fn charge(self, stamps: &StageStamps) -> StageStamps {
+        let (mut charged, intended_us) = (*stamps, self.until_us.saturating_sub(stamps.last_us() - stamps.total_us()));
+        let mut left_us = intended_us;
+        for stage in [Stage::OrderWait, Stage::Receive, Stage::SocketWait, Stage::ShardWait] {
+            let us = left_us.min(stamps.spent_us(stage).into());
+            charged.excuse(stage, us);
+            left_us -= us;
+        }
+        charged.throttle((intended_us - left_us).max(stamps.spent_us(Stage::Throttle).into()) / 1_000);
+        charged
+    }
+}
+
 /// False for a request that [`note`] leaves out, unless it was refused or its connection was muted.
 #[inline(always)]
 pub(crate) fn is_slow(stamps: &StageStamps) -> bool {
@@ -84,7 +101,7 @@ pub(super) fn judge(request: &Answered<'_>, threshold_us: u64) -> Option<(Kind, 
     if threshold_us == writer::OFF {
         return None;
     }
-    let stamps = request.stamps;
+    let stamps = request.muted.map_or(*request.stamps, |muted| muted.charge(request.stamps));
     let mut stage_us = Stage::ALL.map(|stage| stamps.spent_us(stage));
     stage_us[Stage::Park as usize] = 0;
     let mut throttle_us = std::mem::take(&mut stage_us[Stage::Throttle as usize]);
@@ -92,13 +109,6 @@ pub(super) fn judge(request: &Answered<'_>, threshold_us: u64) -> Option<(Kind, 
     let short = |us: u64| u32::try_from(us).unwrap_or(u32::MAX);
     if let Some(muted) = request.muted.filter(|muted| began_us <= muted.until_us + RELEASED_WITHIN_US) {
         throttle_us = throttle_us.max(short(muted.until_us - muted.from_us));
-        // A request that lay in the socket meanwhile has that time in the stages before its start.
-        let mut intended_us = short(muted.until_us.saturating_sub(began_us));
-        for stage in [Stage::OrderWait, Stage::Receive, Stage::SocketWait, Stage::ShardWait] {
-            let us = intended_us.min(stage_us[stage as usize]);
-            stage_us[stage as usize] -= us;
-            intended_us -= us;
-        }
     }
     let own_us: u64 = stage_us.iter().copied().map(u64::from).sum();
     // What is slow only beside a much longer throttle time is the quota's.

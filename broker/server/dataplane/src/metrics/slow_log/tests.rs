@@ -69,6 +69,8 @@ fn what_a_quota_intends_is_not_slow() {
     let muted = |until_us| Some(Muted { from_us: 0, until_us });
     assert_eq!([kind(&throttled, None), kind(&in_socket, muted(1_899_000))], [Some(Kind::Throttled); 2]);
     assert_eq!([kind(&in_socket, None), kind(&in_socket, muted(500_000))], [Some(Kind::Slow); 2]);
+    let sampled = [1_899_000, 500_000].map(|until_us| Muted { from_us: 0, until_us }.charge(&in_socket));
+    assert_eq!(sampled.map(|stamps| (stamps.is_mostly_throttled(), stamps.active_us())), [(true, 900_000), (false, 900_000)]);
     let long_poll = stamps(Stage::Park, 500);
     assert_eq!(kind(&long_poll, None), None);
 }

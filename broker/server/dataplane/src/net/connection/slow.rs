@@ -6,6 +6,7 @@ use coreline_wire::api::ApiKey;
 use super::Connection;
 use crate::metrics::slow_log::{self, Answered};
 use crate::request::reply::Reply;
+use crate::stage::StageStamps;
 
 /// By then the requests that a quota has held back have ended.
 const MUTING_KEPT_US: u64 = 60_000_000;
@@ -17,6 +18,12 @@ impl Connection {
         if !reply.spans.is_empty() && (slow_log::is_slow(&reply.stamps) || reply.spans.has_refusal() || self.last_muted.get().is_some()) {
             self.offer_to_log(reply);
         }
+    }
+
+    /// Apart from the usual call, so that only that one is inlined.
+    #[cold]
+    pub(super) fn count_after_muting(&self, api: ApiKey, stamps: &StageStamps) {
+        self.metrics.answered(api, stamps, || self.sender());
     }
 
     #[inline(never)]

@@ -230,7 +230,10 @@ impl Connection {
                 if *api == ApiKey::Produce {
                     self.quotas.objective.answered(stamps.total_us());
                 }
-                self.metrics.answered(*api, stamps, || self.sender());
+                match self.last_muted.get() {
+                    None => self.metrics.answered(*api, stamps, || self.sender()),
+                    Some(muted) => self.count_after_muting(*api, &muted.charge(stamps)),
+                }
             }
             self.log_if_slow(&reply);
             reply.recycle();
