@@ -27,6 +27,8 @@ use crate::quorum::MetadataLog;
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(1);
 /// It waits this long for the controller to move its partitions, which covers an election.
 const LEFT_WITHIN: Duration = Duration::from_secs(3);
+/// A fenced node asks again after this time, which does no harm. A request that is lost on its way would keep it out for 30 s.
+const UNFENCED_WITHIN: Duration = Duration::from_secs(5);
 /// A node of a new cluster waits this long for the others that have answered it.
 const COMPLETE_WITHIN: Duration = Duration::from_secs(10);
 /// A disk hangs if it seems to at so many heartbeats in a row. Once is no proof: the process may just have been paused.
@@ -208,7 +210,8 @@ impl<D: Disk> Node<D> {
     async fn unfence(&self) -> bool {
         let own = self.peers.identity().get();
         // The image tells the outcome.
-        let _ = self.submit(ControllerRequest::UnfenceBroker { id: own.node_id, epoch: own.broker_epoch }).await;
+        let _ = clock::within(UNFENCED_WITHIN, self.submit(ControllerRequest::UnfenceBroker { id: own.node_id, epoch: own.broker_epoch }))
+            .await;
         self.is_fenced()
     }
 
