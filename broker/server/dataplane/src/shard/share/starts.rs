@@ -52,8 +52,8 @@ pub(super) struct Met {
 
 /// Fixes the starts in an assignment. After an error the member must not get it, because its first fetch would choose too late.
 ///
-/// `named` are the existing topics that this heartbeat adds to a subscription. Any other one existed at an earlier heartbeat, which has fixed
-/// its origin, or was created since.
+/// `named` are the existing topics that this heartbeat adds to a subscription. Any other one either got its origin at an earlier heartbeat,
+/// or was created since.
 pub async fn fix(shard: &Shard, group: &str, mut assignment: Assignment, named: &[TopicId]) -> Result<(), ErrorCode> {
     // Also if a large group puts the assignment off.
     let mut topics = Vec::from_iter(named.iter().map(|id| (*id, Arrival::Subscription, assignment.remove(id).unwrap_or_default())));
