@@ -6,7 +6,8 @@
 //! | file | has |
 //! |---|---|
 //! | `register.rs` | the start, step by step, up to the registration; when a metadata log is set aside |
-//! | `bootstrap.rs`, `seeds.rs` | whether an empty node founds a cluster, joins one or waits, pure; and its questions to the nodes of `--join` |
+//! | `bootstrap.rs` | whether an empty node founds a cluster, joins one or waits; pure |
+//! | `seeds.rs` | an empty node's questions to the nodes of `--join` |
 //! | `discovery.rs` | the address of a member, the search for the leader, and how an old copy of a directory is recognized |
 //! | `copied_log.rs` | whether the metadata log of a copied directory may vote |
 //! | `ran_alone.rs` | a directory that has run alone and is now started with `--join` |
