@@ -2,7 +2,8 @@
 //!
 //! - v2: the transaction version, with which a marker of the open transaction's own epoch is refused (KIP-1228)
 //!
-//! Coordinators do not use it: their markers go over the port between nodes.
+//! Coordinators do not use it: their markers go over the port between nodes. Diverges: a tool's marker is refused for a transaction that a
+//! coordinator may know. In Kafka it ends that transaction in one partition, and the others then commit.
 
 use std::rc::Rc;
 
@@ -10,7 +11,8 @@ use bytes::Bytes;
 use coreline_dataplane::partition::claim::{Cause, Marker};
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
-use coreline_dataplane::shard::transaction::markers;
+use coreline_dataplane::shard::transaction::{hanging, markers};
+use coreline_metadata::image::TRANSACTION_STATE_TOPIC;
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::WriteTxnMarkersRequest;
@@ -52,9 +54,21 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 async fn write(shard: &Rc<Shard>, asked: &WritableMarker, topic: &str, index: i32) -> ErrorCode {
     let image = shard.image();
     let found = image.topic_by_name(topic).and_then(|topic| Some((topic.id, topic.partition(index)?.leader_epoch)));
-    let Some((topic, leader_epoch)) = found else { return ErrorCode::UnknownTopicOrPartition };
+    let Some((id, leader_epoch)) = found else { return ErrorCode::UnknownTopicOrPartition };
     if asked.producer_id < 0 || asked.producer_epoch < 0 {
         return ErrorCode::InvalidRequest;
+    }
+    let partition = TopicPartition { topic: id, partition: index };
+    // Only Kafka's coordinators name a transaction version.
+    let may_be_running = asked.transaction_version == 0 && image.topic_id(TRANSACTION_STATE_TOPIC).is_some();
+    if may_be_running && !hanging::is_unknown(shard, asked.producer_id.into(), partition).await {
+        tracing::warn!(
+            topic,
+            partition = index,
+            producer_id = asked.producer_id,
+            "refused a marker for a transaction that a coordinator may know: `coreline transaction abort ID` aborts all of it"
+        );
+        return ErrorCode::InvalidTxnState;
     }
     let marker = Marker {
         producer: producer(asked.producer_id.into(), asked.producer_epoch),
@@ -63,5 +77,5 @@ async fn write(shard: &Rc<Shard>, asked: &WritableMarker, topic: &str, index: i3
         raises_epoch: asked.transaction_version >= RAISING_VERSION,
         cause: Cause::Operator,
     };
-    markers::write(shard, marker, TopicPartition { topic, partition: index }, leader_epoch).await
+    markers::write(shard, marker, partition, leader_epoch).await
 }

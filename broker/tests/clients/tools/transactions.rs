@@ -108,6 +108,9 @@ fn hanging(operator: &mut Operator) {
     found.sort();
     assert_eq!(found, [format!("orders 0 {lost}"), format!("orders 1 {forgotten}")]);
     operator.kafka("abort --topic orders --partition 1 --start-offset 0");
+    let running = parse("transactions abort --topic orders --partition 2 --start-offset 0").expect("a line").remove(0);
+    let refused = operator.kafka.run(&running).expect("the tool runs").expect("not in the background");
+    assert_ne!(refused.exit, 0, "one partition of a running transaction was aborted");
     assert_eq!(operator.rows("abort --hanging", &["name", "status"]), json!([["orders:0=0", "would be aborted"]]));
     assert_eq!(operator.rows("abort --hanging --execute", &["name", "status"]), json!([["orders:0=0", "aborted"]]));
     assert_eq!(operator.ok("transaction abort --hanging --execute"), "");

@@ -99,6 +99,8 @@ pub const TRANSACTION_STATES: &[(&str, &str)] = &[
 /// Transactions in partitions and groups, and what operators ask about them.
 pub const TRANSACTIONS: &[(&str, &str)] = &[
     ("Tv1: the first batch from 5", "a log without records waits for sequence 0 (KAFKA-15591); Kafka 4.4 stores it"),
+    ("open true, protocol None", "a tool cannot end one partition of a running transaction; Kafka then commits the others"),
+    ("an abort from outside", "the same"),
     ("verify v5, partition twice", "each naming is answered; Kafka answers one"),
     ("Tv1: the second again in the next transaction", "it may have other records; Kafka acknowledges it and stores nothing"),
     ("two open, largest timestamp, isolation 1", "the largest among the stable records; Kafka has none if the log's largest is not stable"),

@@ -149,7 +149,7 @@ fn markers(session: &mut Session) {
             let state = client.state(&producer.name);
             client.record(&case, &format!("{code}, appended {appended:?}, stable {is_stable}, {state}").replace(&producer.name, "id"));
             if !is_stable {
-                assert_eq!(client.marker(&producer.shifted(2), None, false, 6, 0), 0);
+                assert_eq!(client.marker(&producer.shifted(2), Some(1), false, 6, 0), 0);
             }
         }
     }

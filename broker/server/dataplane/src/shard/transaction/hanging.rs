@@ -53,7 +53,7 @@ pub async fn run(shard: &Rc<Shard>) {
 }
 
 /// Whether the leaders of all partitions of `__transaction_state` say that they do not have it.
-async fn is_unknown(shard: &Rc<Shard>, producer: ProducerId, id: TopicPartition) -> bool {
+pub async fn is_unknown(shard: &Rc<Shard>, producer: ProducerId, id: TopicPartition) -> bool {
     let image = shard.image();
     let Some(topic) = image.topic_by_name(TRANSACTION_STATE_TOPIC) else { return false };
     let mut strangers = BTreeSet::new();
