@@ -187,6 +187,11 @@ fn the_default_factor_leaves_a_cordoned_node_out_and_the_topic_of_groups_grows_a
     for name in ["t", GROUP_OFFSETS_TOPIC] {
         assert_eq!(world.create(NewTopic::with_defaults(name)).unwrap().replication_factor, 2, "{name}");
     }
+    world.create(NewTopic { replication_factor: 2, ..NewTopic::with_defaults("chosen") }).unwrap();
+    let min_isr = |name| coreline_metadata::config::promise::Promise::of(&world.image, name).min_insync_replicas;
+    assert_eq!(min_isr("t"), 2, "no record of it is acknowledged with one copy");
+    assert_eq!(min_isr("chosen"), min_isr(GROUP_OFFSETS_TOPIC));
+    assert_ne!(min_isr("chosen"), 2);
     maintain(&mut world);
     assert!(!world.partition(GROUP_OFFSETS_TOPIC).is_moving());
     set_on_node(&mut world, 3, CORDONED_KEY, "");

@@ -6,9 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coreline_metadata::config::promise::{MIN_ISR_KEY, Promise};
 use coreline_metadata::config::shortening::{how_to_unprotect, is_protected};
 use coreline_metadata::config::tiering::{ENABLE_KEY, is_on};
+use coreline_metadata::image::is_internal_topic;
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use coreline_metadata::partition::MIN_ISR_BY_REPLICAS;
 use coreline_metadata::protocol_text;
 use coreline_metadata::racks::RackRules;
 use coreline_metadata::record::MetadataRecord;
@@ -87,12 +90,18 @@ pub(super) fn create_topic(
     env: &mut Env<'_>,
 ) -> Result<(CreatedTopic, Vec<MetadataRecord>), ApiError> {
     check_name(image, &topic.name, taken)?;
-    let configs = check_configs(image, topic, env)?;
+    let mut configs = check_configs(image, topic, env)?;
     let id = id.unwrap_or_else(|| env.random.topic_id());
     let racks = RackRules::with(image, |key| configs.get(key).map(String::as_str));
     let partitions = place(image, (topic, &racks), id, taken, env)?;
     let count = partitions.len() as i32;
     let replication_factor = partitions.first().map_or(0, |replicas| replicas.replicas.len()) as i16;
+    // A cordon has cost it the third replica. With two, the default would acknowledge a record that has only one copy.
+    let is_default = topic.replication_factor == -1 && topic.assignments.is_empty() && !is_internal_topic(&topic.name);
+    let is_short = replication_factor == 2 && env.limits.factor(taken.nodes(image, &env.limits.room).len()) > 2;
+    if is_default && is_short && Promise::of(image, &topic.name).min_insync_replicas == MIN_ISR_BY_REPLICAS {
+        configs.entry(MIN_ISR_KEY.to_owned()).or_insert("2".to_owned());
+    }
 
     taken.partitions += partitions.len();
     taken.names.insert(topic.name.clone());
@@ -141,7 +150,7 @@ fn check_configs(image: &MetadataImage, topic: &NewTopic, env: &Env<'_>) -> Resu
         super::racks::check_value(image, key, value)?;
         configs.insert(key.clone(), value.clone());
     }
-    if coreline_metadata::image::is_internal_topic(&topic.name) && is_on(configs.get(ENABLE_KEY).map(String::as_str)) {
+    if is_internal_topic(&topic.name) && is_on(configs.get(ENABLE_KEY).map(String::as_str)) {
         return Err(ApiError::new(ErrorCode::InvalidConfig, format!("an internal topic cannot have {ENABLE_KEY}")));
     }
     env.configs.validate_together(image, &configs).map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;

@@ -9,7 +9,7 @@ use super::slack::Slack;
 use super::stored_arc;
 
 /// The value of `min.insync.replicas` in a cluster where it is not set: 2 from three replicas on, otherwise 1.
-pub(crate) const MIN_ISR_BY_REPLICAS: i32 = 0;
+pub const MIN_ISR_BY_REPLICAS: i32 = 0;
 
 /// One partition's replicas and leadership. Records and snapshots of a cluster store its fields in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
