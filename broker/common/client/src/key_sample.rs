@@ -1,5 +1,6 @@
 //! Reads some of the oldest and newest keys of a topic, to learn how its producers choose partitions.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -7,6 +8,7 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use super::offsets::{EARLIEST, LATEST};
+use super::partitioner::{Partitioner, Spread};
 use super::peek::Peek;
 use super::{ClientError, Cluster, Partition, To, topic_name};
 
@@ -19,6 +21,15 @@ pub struct Sighting {
     pub partition: i32,
     /// It is among the newest records of the partition.
     pub is_recent: bool,
+}
+
+/// The hash that the producers of a topic with `count` partitions use: librdkafka's if the newest keys prove that, and otherwise Java's.
+pub fn spread_of(sample: &[Sighting], count: u32) -> Spread {
+    let recent: BTreeSet<(&[u8], i32)> = sample.iter().filter(|one| one.is_recent).map(|one| (&one.key[..], one.partition)).collect();
+    let agreeing = |spread| recent.iter().filter(|(key, at)| Partitioner::new(spread, 0).choose(Some(key), count) == *at).count();
+    let by_crc32 = agreeing(Spread::Crc32);
+    let is_no_chance = f64::from(count).powf(by_crc32 as f64) >= ODDS_MIN;
+    if is_no_chance && by_crc32 * 10 >= recent.len() * 9 && by_crc32 > agreeing(Spread::Hash) { Spread::Crc32 } else { Spread::Hash }
 }
 
 impl Cluster {
@@ -85,6 +96,8 @@ impl Cluster {
     }
 }
 
+/// Keys agree with a hash by chance at most once in so many topics before that hash is followed.
+const ODDS_MIN: f64 = 1_000.0;
 const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 /// Further partitions are not looked at.
 const PARTITIONS_MAX: u32 = 64;

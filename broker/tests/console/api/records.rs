@@ -54,6 +54,18 @@ fn keys_go_to_the_partitions_of_javas_producer() {
 }
 
 #[test]
+fn keys_go_where_librdkafka_has_put_them() {
+    let (node, caller) = start(&[]);
+    node.run("topic create t -p 7", "");
+    let keys = Vec::from_iter((0..20).map(|number| format!("account-{number}")));
+    node.run("produce t -K : --partitioner crc32", &String::from_iter(keys.iter().map(|key| format!("{key}:old\n"))));
+    let records = Vec::from_iter(keys.iter().map(|key| json!({ "key": key, "value": "new" })));
+    let stored = caller.post("/topics/t?format=string", json!({ "records": records })).ok();
+    let homes = Vec::from_iter(keys.iter().map(|key| crc32fast::hash(key.as_bytes()) % 7));
+    assert_eq!(column(&stored["offsets"], "partition"), json!(homes));
+}
+
+#[test]
 fn one_bad_record_stops_the_request_before_anything_is_stored() {
     let (node, caller) = start(&["auto.create.topics.enable=false"]);
     node.run("topic create t", "");

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::client::key_sample::Sighting;
+use crate::client::key_sample::{Sighting, spread_of};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::out::harmless;
 
@@ -35,13 +35,7 @@ pub(super) struct Origin {
 impl Placement {
     pub(super) fn new(topic: &str, count: u32, sample: &[Sighting]) -> Placement {
         let agrees = |spread, key: &[u8], partition| hashed(spread, key, count) == partition;
-        // The newest records show what the producers do now.
-        let recent: BTreeSet<(&[u8], i32)> = sample.iter().filter(|one| one.is_recent).map(|one| (&one.key[..], one.partition)).collect();
-        let agreeing = |spread| recent.iter().filter(|(key, partition)| agrees(spread, key, *partition)).count();
-        let by_crc32 = agreeing(Spread::Crc32);
-        let is_no_chance = f64::from(count).powf(by_crc32 as f64) >= ODDS_MIN;
-        let is_crc32 = is_no_chance && by_crc32 * 10 >= recent.len() * 9 && by_crc32 > agreeing(Spread::Hash);
-        let spread = if is_crc32 { Spread::Crc32 } else { Spread::Hash };
+        let spread = spread_of(sample, count);
         let mut seen: BTreeMap<Vec<u8>, BTreeSet<i32>> = BTreeMap::new();
         for one in sample {
             seen.entry(one.key.clone()).or_default().insert(one.partition);
@@ -55,7 +49,7 @@ impl Placement {
             fits_crc32: sample.iter().all(|one| agrees(Spread::Crc32, &one.key, one.partition)),
             stray: sample.iter().find(|one| !agrees(spread, &one.key, one.partition)).map(|one| (one.key.clone(), one.partition)),
             has_warned: false,
-            notes: Vec::from_iter(is_crc32.then_some(note)),
+            notes: Vec::from_iter((spread == Spread::Crc32).then_some(note)),
         }
     }
 
@@ -94,9 +88,6 @@ impl Placement {
 fn hashed(spread: Spread, key: &[u8], count: u32) -> i32 {
     Partitioner::new(spread, 0).choose(Some(key), count)
 }
-
-/// Keys agree with a hash by chance at most once in so many topics before that hash is followed.
-const ODDS_MIN: f64 = 1_000.0;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,9 @@
 //! `POST /topics/T[/partitions/P]`, as in version 2 of Confluent's REST proxy. Nothing is sent unless all records can be encoded.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use coreline_client::key_sample::spread_of;
 use coreline_client::partitioner::{Partitioner, Spread};
 use coreline_client::produce::NewRecord;
 use coreline_reports::decode::Part;
@@ -15,6 +17,12 @@ use super::{coding, delivery, topics};
 
 /// What a record or a header takes beside its bytes, with its result.
 const ITEM_BYTES: usize = 512;
+/// A client samples the keys of a topic again after this time, or when it has written to so many other topics.
+const SAMPLE_LASTS: Duration = Duration::from_secs(60);
+const SAMPLED_TOPICS_MAX: usize = 256;
+
+/// The hashes of the topics that a client has sampled, the oldest first.
+pub(super) type Spreads = VecDeque<(Instant, String, Spread)>;
 
 pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> Result<Answer, Refusal> {
     let body = &call.request.body;
@@ -35,7 +43,9 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
     of_path.map_or(Ok(()), |partition| topics::check_number(name, leaders.len(), partition))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_ms = call.process.now_ms();
-    let mut partitioner = Partitioner::new(Spread::Hash, now.subsec_nanos().into());
+    let has_key = posted.envelopes.iter().zip(&keys.cells).any(|(envelope, key)| envelope.partition.is_none() && key.is_some());
+    let spread = if has_key && of_path.is_none() && leaders.len() > 1 { spread(call, name, leaders.len() as u32) } else { Spread::Hash };
+    let mut partitioner = Partitioner::new(spread, now.subsec_nanos().into());
     let mut records = Vec::with_capacity(posted.envelopes.len());
     for (at, ((envelope, key), value)) in posted.envelopes.into_iter().zip(keys.cells).zip(values.cells).enumerate() {
         let partition = match (of_path, envelope.partition) {
@@ -49,6 +59,20 @@ pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> R
     let results = delivery::deliver(call, name, &records)?;
     let response = Object::new().with("key_schema_id", &keys.schema_id).with("value_schema_id", &values.schema_id);
     Ok(report(response, &records, &results))
+}
+
+/// With another hash than the topic's producers have, an update or a tombstone would miss the earlier records of its key.
+fn spread(call: &mut Call<'_>, topic: &str, count: u32) -> Spread {
+    call.spreads.retain(|(at, ..)| at.elapsed() < SAMPLE_LASTS);
+    if let Some((.., known)) = call.spreads.iter().find(|(_, name, _)| name == topic) {
+        return *known;
+    }
+    if call.spreads.len() == SAMPLED_TOPICS_MAX {
+        call.spreads.pop_front();
+    }
+    let found = spread_of(&call.cluster.sample_keys(topic, count), count);
+    call.spreads.push_back((Instant::now(), topic.to_owned(), found));
+    found
 }
 
 /// As Java's producer: by the hash of the key, and without a key one partition for the whole request, among those with a leader.

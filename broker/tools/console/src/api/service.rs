@@ -46,6 +46,7 @@ struct Link {
     client: Cluster,
     lease: Arc<Lease>,
     producer: Option<Producer>,
+    spreads: produce::Spreads,
     recognition: Option<Recognition>,
 }
 
@@ -68,6 +69,7 @@ pub(super) struct Call<'a> {
     pub(super) cluster: &'a mut Cluster,
     /// Kept with the client, so that a request needs no new producer id.
     pub(super) producer: &'a mut Option<Producer>,
+    pub(super) spreads: &'a mut produce::Spreads,
     pub(super) parsers: &'a Parsers,
     pub(super) has_left: &'a dyn Fn() -> bool,
     pub(super) process: &'a dyn Process,
@@ -142,6 +144,7 @@ impl Service {
                 request,
                 cluster: &mut link.client,
                 producer: &mut link.producer,
+                spreads: &mut link.spreads,
                 parsers: &self.parsers,
                 has_left,
                 process: &*self.process,
@@ -188,7 +191,7 @@ impl Service {
             NoClient::Refused => Refusal::new(401, "The broker no longer accepts this login."),
             NoClient::Unreachable(why) => down(&why),
         })?;
-        let mut link = Link { account: Arc::clone(account), client, lease, producer: None, recognition: None };
+        let mut link = Link { account: Arc::clone(account), client, lease, producer: None, spreads: VecDeque::new(), recognition: None };
         link.check(self.process.changes())?;
         Ok(link)
     }
