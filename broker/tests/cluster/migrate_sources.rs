@@ -367,10 +367,12 @@ fn a_backup_whose_comparisons_all_fail_says_so_until_a_later_one_succeeds() {
     source.fill("t");
     source.behave(Manner { wavers: Some(0), ..Manner::default() });
     let warning = "backup 1 could not be shown to agree with t-0";
-    source.side.feed(&format!("backup create {place}"), "").fails_with(0, &[warning]);
+    source.side.feed(&format!("backup create {place}"), "").fails_with(1, &[warning, "it is stored"]);
     assert_eq!(source.manner.lock().unwrap().wavers, Some(8), "four copies and four comparisons");
     source.behave(Manner::default());
-    source.side.feed(&format!("backup restore {place} -t t --as doubtful"), "").fails_with(0, &[&warning.replace("t-0", "doubtful-0")]);
+    let (restore, warning) = (format!("backup restore {place} -t t --as doubtful"), warning.replace("t-0", "doubtful-0"));
+    source.side.feed(&restore, "").fails_with(1, &[&warning, "nothing was changed"]);
+    source.side.feed(&format!("{restore} --allow-unproven"), "").fails_with(0, &[&warning]);
 
     for line in [format!("backup create {place} -t t"), format!("backup restore {place} -t t --as sound")] {
         let said = source.side.feed(&line, "").fails_with(0, &[]);

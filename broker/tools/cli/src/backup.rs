@@ -95,6 +95,9 @@ pub(crate) struct Restore {
     /// Leave out the schemas, even if the records carry ids that mean something else in this cluster.
     #[arg(long, alias = "without-schemas")]
     no_schemas: bool,
+    /// Go on although the backup could not be shown to be free of deleted keys and aborted records.
+    #[arg(long)]
+    allow_unproven: bool,
     /// Leave out the offsets of these groups, by name or pattern; repeatable.
     #[arg(long, value_name = "GROUP")]
     exclude_group: Vec<String>,
@@ -129,6 +132,7 @@ fn restore(args: &Restore, remote: &Remote, out: &mut Out) -> Result<(), Failure
         with_rules: args.with_rules,
         only_rules: args.only_rules,
         no_schemas: args.no_schemas,
+        allow_unproven: args.allow_unproven,
         exclude_group: args.exclude_group.clone(),
     };
     if args.common.cancel {

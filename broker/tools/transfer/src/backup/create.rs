@@ -132,9 +132,11 @@ pub fn create(
     }
     let catalog = writer.finish()?;
     report(&Summary::of(&writer.manifest, writer.copied))?;
-    super::warn_of_unproven(&writer.manifest);
     if !writer.manifest.users.is_empty() {
         note!("the passwords and tokens of {} users are not in the backup", writer.manifest.users.len());
+    }
+    if let Some(why) = super::unproven(&writer.manifest) {
+        return Err(Failure::Failed(format!("{why}; it is stored, no older backup was removed, and the next one compares again")));
     }
     // A bucket may forbid removals.
     catalog.prune(&writer.manifest, args.keep).or_else(|failure| if args.keep.is_some() { Err(failure) } else { Ok(()) })

@@ -87,14 +87,12 @@ impl Summary {
     }
 }
 
-/// Says so if a copy has gaps that no comparison has shown to be harmless.
-fn warn_of_unproven(manifest: &Manifest) {
+/// Names the copies with gaps that no comparison has shown to be harmless, if there are any.
+fn unproven(manifest: &Manifest) -> Option<String> {
     let unproven = manifest.logs().filter(|(.., log)| log.proven_to.is_some() && !log.is_proven());
     let names = Vec::from_iter(unproven.map(|(topic, index, _)| format!("{topic}-{index}")));
-    if !names.is_empty() {
-        let harm = "it may have keys that were deleted, or records that were aborted, while it was made";
-        note!("warning: backup {} could not be shown to agree with {}: {harm}", manifest.number, some_of(&names));
-    }
+    let harm = "it may have keys that were deleted, or records that were aborted, while it was made";
+    (!names.is_empty()).then(|| format!("backup {} could not be shown to agree with {}: {harm}", manifest.number, some_of(&names)))
 }
 
 /// Eight hexadecimal digits.

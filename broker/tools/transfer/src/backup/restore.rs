@@ -41,6 +41,8 @@ pub struct RestoreOptions {
     pub only_rules: bool,
     /// Leave out the schemas.
     pub no_schemas: bool,
+    /// Go on although deleted keys or aborted records may return.
+    pub allow_unproven: bool,
     /// Names and patterns of the groups whose offsets are left out.
     pub exclude_group: Vec<String>,
 }
@@ -59,7 +61,11 @@ pub fn restore(cluster: &mut Cluster, place: &Store, args: &RestoreOptions) -> R
     let mut plan = Plan::make(args, cluster, &chosen, &survey, has_imported)?;
     let findings = verify::read(&catalog, manifest, cursors(cluster, manifest, closed)?, false);
     check_complete(manifest, &findings)?;
-    super::warn_of_unproven(manifest);
+    match super::unproven(manifest) {
+        Some(why) if args.allow_unproven => note!("warning: {why}"),
+        Some(why) => return Err(crate::refusal(format!("{why}; choose another with --backup, or add --allow-unproven"))),
+        None => {}
+    }
     let total = check_size_and_age(args, cluster, manifest, &begin, &findings)?;
     let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, survey.is_origin_of(manifest))? };
     plan.schemas_added = schemas.as_ref().map_or(0, schemas::Restore::count);
