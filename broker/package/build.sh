@@ -59,6 +59,8 @@ put 644 "$here/coreline.service" usr/lib/systemd/system/coreline.service
 put 755 "$here/coreline-mounts" usr/lib/systemd/system-generators/coreline-mounts
 put 644 "$here/coreline-watch.service" usr/lib/systemd/system/coreline-watch.service
 put 644 "$here/coreline-watch.default" etc/default/coreline-watch
+put 644 "$here/coreline-standby.service" usr/lib/systemd/system/coreline-standby.service
+put 644 "$here/coreline-standby.default" etc/default/coreline-standby
 put 644 "$here/coreline.rules" usr/lib/udev/rules.d/60-coreline.rules
 "$programs/coreline" config --example --data-dir /var/lib/coreline | put 644 /dev/stdin etc/coreline/coreline.toml
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
@@ -98,7 +100,7 @@ Description: broker that speaks the Kafka protocol
  command line (coreline), the load tester (coreline-bench), the host tuner
  (coreline-tune) and a service.
 CONTROL
-printf '%s\n' /etc/coreline/coreline.toml /etc/default/coreline-watch >"$root/DEBIAN/conffiles"
+printf '%s\n' /etc/coreline/coreline.toml /etc/default/coreline-watch /etc/default/coreline-standby >"$root/DEBIAN/conffiles"
 install -m 755 "$here/preinst" "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN"
 (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 find "$root" -newermt "@$SOURCE_DATE_EPOCH" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +

@@ -33,13 +33,13 @@ getent passwd coreline >/dev/null ||
 [ ! -d /run/systemd/system ] || systemctl daemon-reload || :
 
 %preun
-[ "$1" != 0 ] || [ ! -d /run/systemd/system ] || systemctl disable --now coreline.service coreline-watch.service || :
+[ "$1" != 0 ] || [ ! -d /run/systemd/system ] || systemctl disable --now coreline.service coreline-watch.service coreline-standby.service || :
 
 %postun
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || :
   # After an upgrade. A node of a cluster waits for the others, and rpm holds its lock meanwhile.
-  [ "$1" = 0 ] || systemctl --no-block try-restart coreline.service coreline-watch.service || :
+  [ "$1" = 0 ] || systemctl --no-block try-restart coreline.service coreline-watch.service coreline-standby.service || :
 fi
 
 %files
@@ -56,5 +56,6 @@ fi
 %dir /etc/coreline
 %config(noreplace) %attr(0640, root, coreline) /etc/coreline/coreline.toml
 %config(noreplace) /etc/default/coreline-watch
+%config(noreplace) /etc/default/coreline-standby
 # rpm removes it only if it is empty.
 %dir %attr(0750, coreline, coreline) /var/lib/coreline

@@ -22,6 +22,14 @@ groups:
           summary: "The cluster is not healthy."
           description: "Run `coreline cluster health`."
           runbook: "docs/operate/troubleshooting.md#troubleshooting"
+      - alert: CorelineStandbyBehind
+        expr: max by (job) (coreline_standby_age_seconds) > 60 or max by (job) (coreline_standby_stuck) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The standby is more than a minute behind, or its copy is held up."
+          description: "Run `coreline standby status` on the standby."
+          runbook: "docs/operate/troubleshooting.md#a-standby-is-held-up"
       - alert: CorelinePartitionsOffline
         expr: max by (job) (coreline_leaderless_partitions) > 0
         for: 10s

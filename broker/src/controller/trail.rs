@@ -98,7 +98,9 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
                     ImportRecord::Open(id) => add("open-topic", &name(id), format!("id {id}")),
                     ImportRecord::Exchange(old, successor) => add("shrink-topic", &name(old), format!("id {old} becomes {successor}")),
                     ImportRecord::OwnProducersFrom(first) => add("move-producer-ids", first, String::new()),
+                    ImportRecord::Cut(id, cuts) => add("cut-topic", &name(id), format!("{} partitions", cuts.len())),
                     ImportRecord::Close(..) | ImportRecord::Run(_) | ImportRecord::Reborn(..) => {}
+                    ImportRecord::Locked(_) | ImportRecord::Settle(..) => {}
                 }
             }
             MetadataRecord::RemoveTopic { id } => {

@@ -28,7 +28,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: EndTxnRequest = codec::decode(ctx, body)?;
     let (producer, raises_epoch) = (producer(request.producer_id, request.producer_epoch), ctx.api_version >= RAISING_VERSION);
     let step = |fresh| Step::End { producer, committed: request.committed, raises_epoch, fresh };
-    shard.lifecycle.commit_pause.passed().await;
+    let _passing = shard.lifecycle.commit_pause.passed().await;
     let answer = match shard.gate(ctx).refusal(ResourceType::TransactionalId, &request.transactional_id) {
         Some(error) => Err(error),
         None => transaction::producer_after(shard, &request.transactional_id, step).await,

@@ -1,4 +1,4 @@
-//! ImportControl (Coreline's own, v0): closes topics for an import or a shrink, and opens them. `controller/src/import.rs` decides.
+//! ImportControl (Coreline's own, v0): closes topics for an import or a shrink, and opens them. `controller/src/import/` decides.
 
 use std::rc::Rc;
 
@@ -12,13 +12,15 @@ use coreline_health::health::ANY_RUN;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};
+use coreline_wire::message::standby::{Claim, Request as Standby};
 
 use super::admin::{submit, wrong_answer};
+use super::standby;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 
-/// Passes the request to the controller, unless it is about a pause of this node.
+/// Passes the request to the controller, unless this node answers it.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
-    let control = Control::decode(&body).map_err(|error| HandlerError::close(error.to_string()))?;
+    let (control, batches) = Control::decode(body).map_err(|error| HandlerError::close(error.to_string()))?;
     let (pauses, now_us) = (&shard.lifecycle.commit_pause, coreline_dataplane::time::monotonic_us());
     answer(match control {
         Control::PauseCommits { ms } => match pauses.begin(now_us, ms) {
@@ -27,6 +29,18 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         },
         Control::ResumeCommits { pause } if pauses.end(now_us, pause) => Ok(Imports::default()),
         Control::ResumeCommits { .. } => Err(ApiError::new(ErrorCode::RequestTimedOut, "The pause of commits has run out.")),
+        Control::Standby(Standby::DrainCommits { ms }) => standby::drain_commits(shard, ms).await,
+        Control::Standby(Standby::ResumeCommits { pause }) => match (pauses.is_undisturbed(), pauses.end(now_us, pause)) {
+            (true, true) => Ok(Imports::default()),
+            _ => Err(ApiError::new(ErrorCode::RequestTimedOut, "The pause of commits has run out, or a commit has ended in it.")),
+        },
+        Control::Standby(Standby::Credentials { known }) => return standby::credentials(shard, ctx, known).await,
+        Control::Standby(Standby::SetCredentials(all)) => standby::set_credentials(shard, ctx, all).await,
+        Control::Standby(Standby::Keep { partition }) => standby::keep(shard, ctx, partition, batches).await,
+        Control::Standby(Standby::Take { claim: Claim::Lock { .. }, source, note }) => {
+            let claim = Claim::Lock { now_ms: coreline_dataplane::time::now_ms() };
+            control_imports(shard, ctx, Control::Standby(Standby::Take { claim, source, note })).await
+        }
         control => control_imports(shard, ctx, control).await,
     })
 }
@@ -40,7 +54,7 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
         id_reuse::check_reach(shard, begin).await?;
     }
     let begins = matches!(control, Control::Begin(Begin { validate_only: false, .. }));
-    let closes = begins || matches!(control, Control::Shrink { validate_only: false, .. });
+    let closes = begins || matches!(control, Control::Shrink { validate_only: false, .. } | Control::Standby(Standby::Take { .. }));
     let is_working = closes || matches!(control, Control::Note { .. } | Control::Exchange { .. });
     // The topics are closed before the answer names their run.
     let _beginning = closes.then(|| shard.lifecycle.attendance.hold(ANY_RUN));

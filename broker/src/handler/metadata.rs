@@ -9,6 +9,8 @@
 //! clients retry.
 //!
 //! Diverges: Apache Kafka's Java client gets no entry for an unknown topic id.
+//!
+//! A standby sends producers back to their bootstrap name (KIP-1102), and all clients just after it was the live site.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -40,6 +42,8 @@ use crate::controller::{ControllerRequest, NewTopic};
 
 /// First version with requests by topic id.
 const BY_ID_VERSION: i16 = 12;
+/// First version with an error of the whole answer.
+const ERROR_VERSION: i16 = 13;
 /// How long a response waits for the topics that it creates. After that they are returned as unknown, which clients retry.
 const CREATE_WITHIN: Duration = Duration::from_secs(5);
 /// A response with more topics and partitions is made on a compute thread. So many take the shard about a quarter of a millisecond.
@@ -87,18 +91,32 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             *topic = forbidden(name);
         }
     }
+    let is_standby = image.standby().is_some() && !super::import_control::is_importer(shard, ctx);
+    let is_stray = || ctx.connection.has_produced() || image.has_just_become_standby(coreline_dataplane::time::now_ms());
+    if is_standby && ctx.api_version >= ERROR_VERSION && is_stray() {
+        answer.error_code = ErrorCode::RebootstrapRequired.code();
+    }
     let (version, listener) = (ctx.api_version, Arc::clone(&ctx.connection.listener));
     if is_long {
         let finish = move || {
             add_partitions(&mut answer, &image, version, &listener);
+            hide_epochs(&mut answer, is_standby);
             codec::encode_body(ApiKey::Metadata, version, &answer)
         };
         return compute::thread_for(ctx.connection.id).await.run(finish).await.map(Response::Frame);
     }
     add_partitions(&mut answer, &image, version, &listener);
+    hide_epochs(&mut answer, is_standby);
     // Made in one turn, encoded in another.
     Pace::new().steps(rows).await;
     codec::encode(ctx, &answer)
+}
+
+/// A standby's leader epochs are above those of the live site. A client that has seen them would ignore the leaders there.
+fn hide_epochs(answer: &mut MetadataResponse, is_standby: bool) {
+    if is_standby {
+        answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|partition| partition.leader_epoch = -1);
+    }
 }
 
 /// Diverges: librdkafka ignores a leader with a lower epoch than it has seen under the name, also of a deleted topic, and would send to
@@ -284,7 +302,7 @@ fn describe(topic: &TopicImage, version: i16) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(topic.name.to_string().into())))
         .with_topic_id(if version >= 10 { uuid(topic.id) } else { uuid(TopicId::ZERO) })
-        .with_is_internal(topic.is_internal())
+        .with_is_internal(topic.is_internal() || &*topic.name == coreline_wire::message::standby::TOPIC)
 }
 
 /// Fills in the partitions of each topic that has no error.

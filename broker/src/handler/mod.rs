@@ -82,6 +82,7 @@ pub mod share_group_describe;
 pub mod share_group_heartbeat;
 mod share_offsets;
 mod slow_requests;
+mod standby;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod sync_group;

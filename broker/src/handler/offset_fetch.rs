@@ -79,7 +79,8 @@ async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: 
     let (is_named, gate) = (asked.topics.is_some(), gate.quiet());
     // A consumer that came early would take a missing or outdated offset for its position. Tools that list all offsets get them.
     let names_closed = asked.topics.iter().flatten().any(|(name, _)| shard.image().is_closed(name) && gate.topic(name));
-    if names_closed && !super::import_control::is_importer(shard, ctx) {
+    // A standby can be read by groups too, which only cannot commit.
+    if names_closed && shard.image().standby().is_none() && !super::import_control::is_importer(shard, ctx) {
         return FetchAnswer { error: ErrorCode::CoordinatorLoadInProgress, topics: Vec::new() };
     }
     let group_id = asked.group_id.clone();

@@ -23,7 +23,7 @@ pub use guard::Guard;
 pub use port::{Calls, listen};
 pub use trends::record_trends;
 
-use coreline_dataplane::metrics::registry::{CLUSTER_HEALTH, MIGRATION_AGE, MIGRATION_STUCK, OPEN_PORTS};
+use coreline_dataplane::metrics::registry::{CLUSTER_HEALTH, MIGRATION_AGE, MIGRATION_STUCK, OPEN_PORTS, STANDBY_AGE, STANDBY_STUCK};
 use coreline_dataplane::metrics::render::{CONTENT_TYPE, Scope, render};
 use coreline_dataplane::metrics::{ProcessFacts, vitals};
 use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
@@ -171,10 +171,15 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));
     }
-    MIGRATION_AGE.append_head(&mut text);
-    text.extend(copies.age_ms.map(|ms| format!("{} {}\n", MIGRATION_AGE.name, ms as f64 / 1000.0)));
-    MIGRATION_STUCK.append_head(&mut text);
-    text.extend(copies.causes.iter().map(|cause| format!("{}{{cause=\"{}\"}} 1\n", MIGRATION_STUCK.name, cause.label())));
+    for (age, stuck, is_standby) in [(MIGRATION_AGE, MIGRATION_STUCK, false), (STANDBY_AGE, STANDBY_STUCK, true)] {
+        let copies = Some(&copies).filter(|copies| copies.is_standby == is_standby);
+        age.append_head(&mut text);
+        text.extend(copies.and_then(|copies| copies.age_ms).map(|ms| format!("{} {}\n", age.name, ms as f64 / 1000.0)));
+        stuck.append_head(&mut text);
+        text.extend(
+            copies.iter().flat_map(|copies| &copies.causes).map(|cause| format!("{}{{cause=\"{}\"}} 1\n", stuck.name, cause.label())),
+        );
+    }
     if scope != Scope::Brief && has_names {
         text.extend(clients::metrics(shard).await);
         coreline_dataplane::telemetry::render::append(&mut text, &shard.telemetry, coreline_dataplane::time::monotonic_us() / 1000, &sees);

@@ -198,7 +198,7 @@ impl<D: Disk> Core<D> {
             image: RefCell::new(Arc::new(MetadataImage::empty())),
             consumers: Rc::default(),
             authorizer: RefCell::default(),
-            metadata_generation: Cell::new(0),
+            metadata_generation: Cell::new(1),
             producer_ids: RefCell::default(),
             refused_batches: Arc::clone(&process.refused_batches),
             unread_responses: ResponseMemory::new(usize::try_from(config.request_memory_bytes).unwrap_or(usize::MAX)),

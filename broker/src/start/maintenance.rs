@@ -10,7 +10,7 @@ use coreline_dataplane::runtime::clock;
 use coreline_dataplane::runtime::task_queue::{self, Queue, Task};
 use coreline_dataplane::time;
 use coreline_storage::io::Disk;
-use futures_util::future::{OptionFuture, join5};
+use futures_util::future::{OptionFuture, join, join5};
 
 /// How often idle producers are expired: at most this long after `producer.id.expiration.ms`.
 const PRODUCERS_EVERY: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ pub fn start<D: Disk>(partitions: &Rc<PartitionManager<D>>, watches_clock: bool)
         join5(
             forget_producers(&partitions),
             forget_removed(&partitions),
-            close_resting(&partitions),
+            join(close_resting(&partitions), partitions.make_cuts()),
             open_partitions(&partitions),
             watching,
         )

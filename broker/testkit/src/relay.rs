@@ -26,11 +26,20 @@ impl Relay {
 
     /// The same with an address of `host`, and bytes are delayed only while `is_far` is set.
     pub fn switched(self, host: &str, to: String, is_far: Arc<AtomicBool>) -> String {
+        self.listen(host, move || to.clone(), is_far)
+    }
+
+    /// Returns an address that is like a name: each connection goes where `look_up` says at that time.
+    pub fn by_name(self, look_up: impl Fn() -> String + Send + 'static) -> String {
+        self.listen("127.0.0.1", look_up, Arc::new(AtomicBool::new(true)))
+    }
+
+    fn listen(self, host: &str, to: impl Fn() -> String + Send + 'static, is_far: Arc<AtomicBool>) -> String {
         let listener = TcpListener::bind((host, 0)).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         spawn(move || {
             for near in listener.incoming().flatten() {
-                let (to, is_far) = (to.clone(), Arc::clone(&is_far));
+                let (to, is_far) = (to(), Arc::clone(&is_far));
                 let delay = move || if is_far.load(Ordering::Relaxed) { self.one_way } else { Duration::ZERO };
                 spawn(move || {
                     sleep(self.connecting);

@@ -1,6 +1,8 @@
 //! `Transactor`: a transactional producer of either protocol. Like Kafka's clients it repeats a request until the error is not retriable.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use coreline_wire::record::BatchBuilder;
@@ -40,18 +42,33 @@ pub struct Transactor {
     coordinator: Option<String>,
     /// The next sequence of each partition in this epoch.
     sequences: BTreeMap<(String, i32), i32>,
+    is_given_up: Arc<AtomicBool>,
 }
 
 impl Transactor {
     /// Starts an instance, which fences the one before.
     pub fn start(sockets: &Sockets, id: &str, is_tv2: bool, timeout_ms: i32) -> Result<Transactor, Failed> {
         let (client, sequences) = (Client::new(sockets), BTreeMap::new());
-        let mut this = Transactor { id: id.to_owned(), producer_id: -1, epoch: -1, is_tv2, client, coordinator: None, sequences };
+        let mut this = Transactor {
+            id: id.to_owned(),
+            producer_id: -1,
+            epoch: -1,
+            is_tv2,
+            client,
+            coordinator: None,
+            sequences,
+            is_given_up: Arc::default(),
+        };
         block_on(this.client.refresh());
         let request = InitProducerIdRequest::default().with_transactional_id(Some(this.name())).with_transaction_timeout_ms(timeout_ms);
         let response = this.ask(To::Coordinator, 4, &request, |response| response.error_code)?;
         (this.producer_id, this.epoch) = (*response.producer_id, response.producer_epoch);
         Ok(this)
+    }
+
+    /// It repeats no request once this is set.
+    pub fn giving_up_at(self, flag: &Arc<AtomicBool>) -> Transactor {
+        Transactor { is_given_up: Arc::clone(flag), ..self }
     }
 
     /// Adds a partition to the open transaction, or to a new one.
@@ -168,6 +185,7 @@ impl Transactor {
                 checked(code(&response)).map(|()| response)
             });
             match result {
+                Err(failed) if self.is_given_up.load(Ordering::SeqCst) => return Err(failed),
                 Err(failed) if failed.is_retriable() && self.client.network.now() < deadline => self.coordinator = None,
                 result => return result,
             }

@@ -58,6 +58,7 @@ mod several_disks;
 mod shortening;
 mod sick;
 mod signs;
+mod standby;
 mod stock;
 mod tier;
 mod tier_commands;

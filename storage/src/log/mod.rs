@@ -193,6 +193,8 @@ pub(crate) struct LogInner<D: Disk> {
     front: Cell<Option<uncached::Front>>,
     /// See [`Log::hold_deletions`].
     pub(crate) holds_deletions: Cell<bool>,
+    /// See [`Log::compact_below`].
+    pub(crate) compacts_below: Cell<Offset>,
     /// See [`Log::set_has_tier`].
     pub(crate) has_tier: Cell<bool>,
     /// The flusher or the binder is writing to a segment; the other one waits.
@@ -231,6 +233,7 @@ impl<D: Disk> Log<D> {
             is_listed_dirty: Cell::new(false),
             front: Cell::new(None),
             holds_deletions: Cell::new(false),
+            compacts_below: Cell::new(Offset::MAX),
             has_tier: Cell::new(false),
             is_written: Cell::new(false),
             moving: moving::Moving::new(),

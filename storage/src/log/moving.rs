@@ -131,6 +131,7 @@ impl<D: Disk> LogInner<D> {
         copy.0.on_ack_end.replace(self.on_ack_end.take());
         copy.0.on_log_start.replace(self.on_log_start.take());
         copy.0.holds_deletions.set(self.holds_deletions.get());
+        copy.0.compacts_below.set(self.compacts_below.get());
         copy.0.has_tier.set(self.has_tier.get());
         copy.0.moving.leaving.set(self.moving.leaving.get());
         // The rest stays in memory for as long as the partition is open.

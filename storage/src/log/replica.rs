@@ -11,6 +11,11 @@ impl<D: Disk> Log<D> {
         self.0.holds_deletions.set(is_held);
     }
 
+    /// Lets no record from this offset on replace an earlier one, because it may still be cut.
+    pub fn compact_below(&self, end: Offset) {
+        self.0.compacts_below.set(end);
+    }
+
     /// The newest leader epochs with records, at most `count`, each with the offset after its last record.
     pub fn newest_epochs(&self, count: usize) -> Vec<(LeaderEpoch, Offset)> {
         let state = self.0.state.borrow();

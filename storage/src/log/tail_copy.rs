@@ -1,4 +1,4 @@
-//! `Log::keep_tail`: copies the end of a log to one file of `lost/tails/` before it is cut. The file gets its name when it is complete.
+//! Copies the end of a log to one file of `lost/tails/` before it is cut. The file gets its name when it is complete.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,9 @@ use coreline_wire::ids::Offset;
 
 use super::Log;
 use super::shard_logs::ShardLogs;
+use crate::Store;
 use crate::data_dir::tails::{FIRST_WORDS, Tail};
+use crate::disks::Stores;
 use crate::error::{IoError, StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, OpenMode, padded};
 
@@ -38,37 +40,79 @@ impl<D: Disk> Log<D> {
     /// Damaged bytes are copied as they are. The log must not be appended to or cut meanwhile.
     pub async fn keep_tail(&self, topic: &str, from: Offset, folder_bytes_max: u64) -> Result<PathBuf, KeepError> {
         let store = self.0.store()?;
-        let (disk, tails, folder) = (&store.disk, &store.volume.tails, Tail::folder(&store.dir));
         let tail = Tail { partition: self.0.tp, last_epoch: self.latest_epoch(), from, end: self.log_end_offset() };
-        let path = folder.join(tail.to_string());
-        if tails.has(disk, &store.dir, tail).await? {
-            // A process that was killed may not have flushed its name.
-            disk.sync_dir(&folder).await?;
+        if let Some(path) = store.kept(tail).await? {
             return Ok(path);
         }
         let _reading = self.begin_read().await;
-        let (first_line, swaps) = (format!("{FIRST_WORDS}{topic}\n"), self.0.swaps.get());
+        let swaps = self.0.swaps.get();
         let ranges = self.ranges_from(from).await?;
-        let bytes = first_line.len() as u64 + ranges.iter().map(|range| u64::from(range.to - range.from)).sum::<u64>();
-        let room = tails.reserve(bytes, folder_bytes_max).map_err(|needed| KeepError::NoRoom { needed })?;
-        store.check_space_for(&self.0.dir, bytes).await?;
-        for created in [&store.dir.root().join("lost"), &folder] {
-            disk.create_dir(created).await?;
-            disk.sync_dir(created.parent().unwrap_or(created)).await?;
-        }
-        let partial = folder.join(format!("{}.partial", self.0.tp));
-        disk.remove_file(&partial).await?;
-        let copied = async {
-            let mut copy = Writer::create(&store, &partial, first_line.into_bytes()).await?;
+        let bytes = ranges.iter().map(|range| u64::from(range.to - range.from)).sum();
+        let fill = async |copy: &mut Writer<'_, D>| {
             for range in &ranges {
                 for at in (range.from..range.to).step_by(COPY_BYTES as usize) {
                     copy.add(&self.read_unchecked(&store, range.segment_base, at..range.to.min(at + COPY_BYTES)).await?).await?;
                 }
             }
             // Compaction has moved the batches.
-            if self.0.swaps.get() != swaps {
-                return Err(StorageError::Closed);
+            if self.0.swaps.get() == swaps { Ok(()) } else { Err(StorageError::Closed) }
+        };
+        store.keep(topic, tail, bytes, folder_bytes_max, fill).await
+    }
+}
+
+impl<D: Disk> Stores<D> {
+    /// The same for batches that the caller has read, on the first disk that works.
+    pub async fn keep_batches(&self, topic: &str, tail: Tail, batches: &[u8], folder_bytes_max: u64) -> Result<(), KeepError> {
+        let works = |(disk, store): &(usize, &Store<D>)| self.node().volumes()[*disk].check().is_ok() && !store.logs().poison.is_poisoned();
+        let store = self.each().find(works).ok_or(StorageError::Closed)?.1.logs();
+        let fill = async |copy: &mut Writer<'_, D>| {
+            for piece in batches.chunks(COPY_BYTES as usize) {
+                copy.add(piece).await?;
             }
+            Ok(())
+        };
+        if store.kept(tail).await?.is_none() {
+            store.keep(topic, tail, batches.len() as u64, folder_bytes_max, fill).await?;
+        }
+        Ok(())
+    }
+}
+
+impl<D: Disk> ShardLogs<D> {
+    /// The file, if the folder has it already.
+    async fn kept(&self, tail: Tail) -> StorageResult<Option<PathBuf>> {
+        if !self.volume.tails.has(&self.disk, &self.dir, tail).await? {
+            return Ok(None);
+        }
+        // A process that was killed may not have flushed its name.
+        let folder = Tail::folder(&self.dir);
+        self.disk.sync_dir(&folder).await?;
+        Ok(Some(folder.join(tail.to_string())))
+    }
+
+    /// `fill` writes the `bytes` of the batches.
+    async fn keep(
+        &self,
+        topic: &str,
+        tail: Tail,
+        bytes: u64,
+        folder_bytes_max: u64,
+        fill: impl AsyncFnOnce(&mut Writer<'_, D>) -> StorageResult<()>,
+    ) -> Result<PathBuf, KeepError> {
+        let (disk, folder, first_line) = (&self.disk, Tail::folder(&self.dir), format!("{FIRST_WORDS}{topic}\n"));
+        let bytes = bytes + first_line.len() as u64;
+        let room = self.volume.tails.reserve(bytes, folder_bytes_max).map_err(|needed| KeepError::NoRoom { needed })?;
+        self.check_space_for(self.dir.root(), bytes).await?;
+        for created in [&self.dir.root().join("lost"), &folder] {
+            disk.create_dir(created).await?;
+            disk.sync_dir(created.parent().unwrap_or(created)).await?;
+        }
+        let (path, partial) = (folder.join(tail.to_string()), folder.join(format!("{}.partial", tail.partition)));
+        disk.remove_file(&partial).await?;
+        let copied = async {
+            let mut copy = Writer::create(self, &partial, first_line.into_bytes()).await?;
+            fill(&mut copy).await?;
             copy.finish().await
         };
         if let Err(error) = copied.await {

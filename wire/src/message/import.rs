@@ -91,6 +91,8 @@ pub enum Control {
         /// Its name.
         pause: u64,
     },
+    /// From 0.3.0 on.
+    Standby(super::standby::Request),
 }
 
 /// See [`Control::Begin`]. One request creates at most 10,000 partitions.
@@ -192,6 +194,8 @@ pub enum Purpose {
     ShrinkTo(TopicId),
     /// It is filled from this topic.
     ShrinkFrom(TopicId),
+    /// Its cluster is becoming a standby. It takes only the markers of that cluster's transactions, until `Begin` makes it an import.
+    Handover,
 }
 
 /// Why nothing was done. Whether it may be tried again follows from the code.
@@ -271,12 +275,15 @@ impl From<ErrorCode> for Refusal {
 }
 
 impl Control {
-    /// Reads a request body.
-    pub fn decode(body: &[u8]) -> Result<Control, Malformed> {
-        if body.len() > REQUEST_BYTES_MAX {
-            return Err(Malformed(format!("{} bytes are more than the limit of {REQUEST_BYTES_MAX}", body.len())));
-        }
-        decode(body)
+    /// Reads a request body. Returns the bytes that follow the request too.
+    pub fn decode(mut body: Bytes) -> Result<(Control, Bytes), Malformed> {
+        let head = &body[..body.len().min(REQUEST_BYTES_MAX)];
+        let (control, rest) = postcard::take_from_bytes(head).map_err(|error| match body.len() > REQUEST_BYTES_MAX {
+            true => Malformed(format!("{} bytes are more than the limit of {REQUEST_BYTES_MAX}", body.len())),
+            false => Malformed(error.to_string()),
+        })?;
+        body.advance(head.len() - rest.len());
+        Ok((control, body))
     }
 }
 

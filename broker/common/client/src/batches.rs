@@ -157,6 +157,22 @@ impl Cluster {
         self.insist(node, position, RESPONSE_BYTES)
     }
 
+    /// The aborted transactions that are open at this position, each with its producer id and its first offset.
+    pub fn aborted_at(&mut self, position: &Position) -> Result<Vec<(i64, i64)>, ClientError> {
+        self.retry(|cluster| {
+            let node = cluster.by_leader(std::slice::from_ref(&position.partition))?.into_keys().next().unwrap_or(-1);
+            let wait = cluster.patience().min(cluster.settings.answer / 2);
+            let make = |version| request(std::slice::from_ref(position), 1, wait, version).with_isolation_level(1);
+            let data =
+                cluster.call(&To::Node(node), make)?.responses.pop().and_then(|mut topic| topic.partitions.pop()).unwrap_or_default();
+            // Without a batch the answer says nothing, as while a new leader learns its transactions.
+            let is_silent = data.error_code == 0 && data.records.is_none_or(|records| records.is_empty());
+            let code = if is_silent { ErrorCode::OffsetNotAvailable.code() } else { data.error_code };
+            ClientError::check(code, None, || format!("cannot fetch {} at offset {}", named(&position.partition), position.offset))?;
+            Ok(data.aborted_transactions.into_iter().flatten().map(|one| (*one.producer_id, one.first_offset)).collect())
+        })
+    }
+
     /// How long a leader gets to return records that it has. An operation's time limit allows for further tries.
     pub fn patience(&self) -> Duration {
         (self.timeout() / 3).min(PATIENCE_MAX)

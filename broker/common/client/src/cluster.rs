@@ -230,6 +230,17 @@ impl Cluster {
         self.coordinators.clear();
     }
 
+    /// Sends one request to each of these brokers, and then waits for the responses. So all of them take one round trip.
+    pub fn call_each<R: Request>(&mut self, nodes: &[i32], mut make: impl FnMut(i32, i16) -> R) -> Vec<Result<R::Response, ClientError>> {
+        let mut send = |node: &i32| {
+            let routed = self.route(&To::Node(*node))?;
+            Ok((routed, self.send(routed, Lane::Short, |version| make(*node, version))?))
+        };
+        let sent = Vec::from_iter(nodes.iter().map(&mut send));
+        let wait = self.settings.answer;
+        sent.into_iter().map(|sent| sent.and_then(|(node, sent)| self.receive::<R>(node, Lane::Short, sent, wait))).collect()
+    }
+
     /// Sends a request over a lane and waits for its response.
     pub(super) fn call_node<R: Request>(
         &mut self,

@@ -1,8 +1,9 @@
 //! Sends Coreline's own requests for closed topics. `coreline_wire::message::import` says what they mean.
 
 use bytes::Bytes;
-use coreline_wire::ApiKey;
 use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};
+use coreline_wire::message::standby::{CredentialsResponse, Keys, Login, Request as Standby};
+use coreline_wire::{ApiKey, TopicPartition};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
 use serde::de::DeserializeOwned;
@@ -23,6 +24,28 @@ impl Cluster {
     /// Sends an ImportControl request to one broker, without retries.
     pub fn import_control_at(&mut self, node: i32, control: &Control) -> Result<Imports, ClientError> {
         self.call(&To::Node(node), |_| Body::<CONTROL, 1>(vec![import::encode(control)]))?.read::<ControlResponse>()?.map_err(refused)
+    }
+
+    /// The same to several brokers at once.
+    pub fn import_control_each(&mut self, nodes: &[i32], control: impl Fn(i32) -> Control) -> Vec<Result<Imports, ClientError>> {
+        let answers = self.call_each(nodes, |node, _| Body::<CONTROL, 1>(vec![import::encode(&control(node))]));
+        answers.into_iter().map(|answer| answer?.read::<ControlResponse>()?.map_err(refused)).collect()
+    }
+
+    /// The credentials of all users, unless their list has this checksum.
+    pub fn credentials(&mut self, known: Option<u32>) -> Result<Option<Vec<(Login, Keys)>>, ClientError> {
+        let body = import::encode(&Control::Standby(Standby::Credentials { known }));
+        self.ask(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]), |answer| answer.read::<CredentialsResponse>()?.map_err(refused))
+    }
+
+    /// Has a broker of a standby write these batches to its `lost/tails/`.
+    pub fn keep_batches(&mut self, node: i32, partition: TopicPartition, batches: Bytes) -> Result<(), ClientError> {
+        let body = vec![import::encode(&Control::Standby(Standby::Keep { partition })), batches];
+        self.ask(
+            &To::Node(node),
+            |_| Body::<CONTROL, 1>(body.clone()),
+            |answer| answer.read::<ControlResponse>()?.map(drop).map_err(refused),
+        )
     }
 
     /// Sends an ImportControl request, with retries.

@@ -49,15 +49,17 @@ impl Cluster {
         self.retry(|cluster| {
             let open: BTreeSet<Partition> = partitions.iter().filter(|p| !found.contains_key(*p)).cloned().collect();
             let mut failed = None;
-            for (node, led) in cluster.by_leader(&Vec::from_iter(open))? {
+            let (by_leader, timeout_ms) = (cluster.by_leader(&Vec::from_iter(open))?, cluster.timeout_ms());
+            let make = |node, version| {
                 let one = |p: &Partition| ListOffsetsPartition::default().with_partition_index(p.1).with_timestamp(time);
-                let topics = by_topic(&led, one, |name, all| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(all));
+                let topic = |name: &str, all| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(all);
                 // The timeout is that of KIP-1075.
-                let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_timeout_ms(cluster.timeout_ms());
+                let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_timeout_ms(timeout_ms);
                 // Version 1 has no isolation level.
-                let make = |version| request.with_topics(topics).with_isolation_level(i8::from(committed && version >= 2));
-                let answer = cluster.call(&To::Node(node), make)?;
-                for topic in answer.topics {
+                request.with_topics(by_topic(&by_leader[&node], one, topic)).with_isolation_level(i8::from(committed && version >= 2))
+            };
+            for answer in cluster.call_each(&Vec::from_iter(by_leader.keys().copied()), make) {
+                for topic in answer?.topics {
                     for p in topic.partitions {
                         let partition = (topic.name.to_string(), p.partition_index);
                         match ClientError::check(p.error_code, None, || format!("offsets of {}", named(&partition))) {

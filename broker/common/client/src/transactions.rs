@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     TransactionalId, WriteTxnMarkersRequest,
 };
 
+use super::cluster::Lane;
 use super::offsets::by_topic;
 use super::partial::Partial;
 use super::{ClientError, Cluster, Partition, To, named, text, topic_name};
@@ -217,6 +218,23 @@ impl Cluster {
             known = Some(found).filter(|_| answer.error_code == ErrorCode::ConcurrentTransactions.code());
             ClientError::check(answer.error_code, None, what)
         })
+    }
+
+    /// Begins to abort these transactions, all in one round trip for each coordinator, and does not wait for their markers.
+    pub fn fence_all(&mut self, all: &[&Transaction]) -> Result<(), ClientError> {
+        let mut sent = Vec::new();
+        for one in all {
+            let request = InitProducerIdRequest::default().with_transactional_id(Some(TransactionalId(text(&one.id))));
+            let node = self.route(&To::Node(one.coordinator))?;
+            sent.push((node, self.send(node, Lane::Produce, |_| request.with_transaction_timeout_ms(one.timeout_ms))?));
+        }
+        for ((node, sent), one) in sent.into_iter().zip(all) {
+            let code = self.receive::<InitProducerIdRequest>(node, Lane::Produce, sent, self.settings.answer)?.error_code;
+            if !ErrorCode::from_code(code).is_retriable() && code != ErrorCode::ConcurrentTransactions.code() {
+                ClientError::check(code, None, || format!("cannot abort transaction '{}'", one.id))?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes an abort marker into one partition. Not retried: a second marker could end a later transaction of the producer.

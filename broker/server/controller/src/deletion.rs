@@ -5,6 +5,7 @@
 use coreline_metadata::claim::Marker;
 use coreline_metadata::deleted::{DeletionRecord, Note, former_name, hidden_name_of, legacy};
 use coreline_metadata::image::is_internal_topic;
+use coreline_metadata::import::ImportRecord;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::replay::replay_batch;
 use coreline_metadata::{MetadataDelta, MetadataImage, TopicImage, feature};
@@ -140,11 +141,14 @@ pub(super) fn purge(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRe
 
 fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<MetadataRecord> {
     // An unfinished import is only a part of a copy, and its command must find the id free.
-    if image.closure(topic.id).is_some() || check_feature(image).is_err() {
+    if image.closure(topic.id).is_some() && (image.standby().is_none() || image.imports.reborn.contains_key(&topic.id))
+        || check_feature(image).is_err()
+    {
         return vec![MetadataRecord::RemoveTopic { id: topic.id.0 }];
     }
     let deletion = DeletionRecord::Delete { id: topic.id, position: image.position.index, deleted_at_ms: now_ms };
-    [stored(image, deletion), retire(image, topic)].concat()
+    let open = Vec::from_iter(image.closure(topic.id).map(|_| MetadataRecord::Import(ImportRecord::Open(topic.id))));
+    [open, stored(image, deletion), retire(image, topic)].concat()
 }
 
 /// With `replace_at_ms`, a topic that has the name is deleted at that time.
@@ -177,7 +181,7 @@ fn undelete(image: &MetadataImage, id: TopicId, name: &str, replace_at_ms: Optio
     for (tp, _) in topic.numbered().filter(|(tp, _)| image.is_resting(*tp)) {
         changes.edit(tp, |state| state.wake(image, deleted_in));
     }
-    Ok([records, back, changes.into_records()].concat())
+    Ok([records, back, changes.into_records(), Vec::from_iter(super::import::standby::undeleted(image, id))].concat())
 }
 
 fn end(image: &MetadataImage, ending: &Ending) -> Vec<MetadataRecord> {

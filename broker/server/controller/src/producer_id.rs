@@ -47,6 +47,8 @@ pub(crate) fn range_for(image: &MetadataImage, begin: &Begin, random: &mut dyn R
         Some(_) if first >= DRAWN_PRODUCERS_MIN && image.reserved_producer_ids().end < below - PRODUCERS_REACH => {
             check_level(image).map(|()| false)?
         }
+        // A site that becomes a standby gets its own batches back, which only a drawn range allows.
+        Some(_) if first < DRAWN_PRODUCERS_MIN && begin.source.starts_with(coreline_wire::message::standby::SOURCE) => true,
         Some(_) => {
             let why = format!("This cluster has handed out producer ids from {first} on, and those of the source reach {below}.");
             return Err(ApiError::new(ErrorCode::InvalidProducerIdMapping, why));

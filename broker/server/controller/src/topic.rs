@@ -58,6 +58,9 @@ pub fn create_topics(
     for topic in topics {
         let result = if duplicates.contains(topic.name.as_str()) {
             Err(duplicate_name())
+        } else if image.standby().is_some() && !validate_only && !is_internal_topic(&topic.name) {
+            // Its command learns the defaults of topics by validations.
+            Err(super::import::standby::refusal())
         } else {
             create_topic(image, topic, None, &mut taken, env).map(|(created, its_records)| {
                 records.extend(its_records);
@@ -221,6 +224,9 @@ pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Resul
         TRANSACTION_STATE_TOPIC => refuse(STATE_KEPT),
         SHARE_STATE_TOPIC => refuse(SHARE_KEPT),
         _ if image.shrink_of(topic.id).is_some() => Err(super::import::is_closed(image, topic)),
+        coreline_wire::message::standby::TOPIC if image.standby().is_some() => Err(super::import::standby::refusal()),
+        // Its protection is that of the source, where it was lifted before the deletion.
+        _ if image.standby().is_some() => Ok(()),
         _ if is_protected(image, name) => refuse(&format!("The topic is protected: {}.", how_to_unprotect(name))),
         _ => Ok(()),
     }

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use coreline_wire::ids::{ProducerId, TopicId};
 use coreline_wire::message::import::{Closure, Purpose, Run};
+use coreline_wire::message::standby::Cut;
 use serde::{Deserialize, Serialize};
 
 use crate::replay::remove_topic;
+use crate::standby::{Bounds, StandbyImage};
 use crate::{ConfigResource, MetadataDelta, MetadataImage, TopicImage};
 
 /// A range of producer ids that begins here or later was drawn at random. Kafka and releases before 0.3.0 count from zero.
@@ -30,6 +32,9 @@ pub struct ImportImage {
     /// Those whose id a deleted topic may have had, with the position of the metadata log before their creation. They take no batch
     /// until every node has cleared away what it had under that id.
     pub reborn: BTreeMap<TopicId, u64>,
+    /// Snapshots store it apart.
+    #[serde(skip)]
+    pub standby: StandbyImage,
 }
 
 /// A change of [`ImportImage`]. Variants are only added at the end.
@@ -47,6 +52,12 @@ pub enum ImportRecord {
     OwnProducersFrom(ProducerId),
     /// A topic enters [`ImportImage::reborn`], or leaves it.
     Reborn(TopicId, Option<u64>),
+    /// A cluster is locked to become a standby: its new [`StandbyImage::locked_ms`]. The bounds of all topics are forgotten.
+    Locked(i64),
+    /// These partitions of a topic get cuts.
+    Cut(TopicId, Vec<(i32, Cut)>),
+    /// These partitions of a topic are settled up to these offsets.
+    Settle(TopicId, Vec<(i32, i64)>),
 }
 
 /// The hidden name in the shrink of this topic.
@@ -68,7 +79,7 @@ impl MetadataImage {
     /// The old topic and its successor, if this is one of them.
     pub fn shrink_of(&self, id: TopicId) -> Option<(TopicId, TopicId)> {
         match self.closure(id)?.purpose {
-            Purpose::Import { .. } => None,
+            Purpose::Import { .. } | Purpose::Handover => None,
             Purpose::ShrinkTo(successor) => Some((id, successor)),
             Purpose::ShrinkFrom(old) => Some((old, id)),
         }
@@ -115,7 +126,15 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         }
         ImportRecord::Reborn(id, Some(since)) => change(image, delta, id, |imports| imports.reborn.insert(id, since)),
         ImportRecord::Reborn(id, None) => change(image, delta, id, |imports| imports.reborn.remove(&id)),
+        // Each topic gets a new closure in the same entry, and learns of this with it.
+        ImportRecord::Locked(locked_ms) => Arc::make_mut(&mut image.imports).standby = StandbyImage { locked_ms, ..Default::default() },
+        ImportRecord::Cut(id, ref cuts) => change(image, delta, id, |imports| bounds(imports, id).cuts.extend(cuts.iter().copied())),
+        ImportRecord::Settle(id, ref ends) => change(image, delta, id, |imports| bounds(imports, id).settled.extend(ends.iter().copied())),
     }
+}
+
+fn bounds(imports: &mut ImportImage, id: TopicId) -> &mut Bounds {
+    Arc::make_mut(imports.standby.bounds.entry(id).or_default())
 }
 
 /// Partitions learn of a closure as they do of settings.
@@ -170,7 +189,8 @@ pub(crate) fn between(before: &MetadataImage, after: &MetadataImage, delta: &mut
             delta.topics_renamed.insert(id);
             delta.configs_changed.insert(ConfigResource::topic(&was.name));
         }
-        if was.name != now.name || before.closure(id) != after.closure(id) || !is_same_life {
+        let has_same_bounds = before.imports.standby.bounds.get(&id) == after.imports.standby.bounds.get(&id);
+        if was.name != now.name || before.closure(id) != after.closure(id) || !is_same_life || !has_same_bounds {
             delta.configs_changed.insert(ConfigResource::topic(&now.name));
         }
     }

@@ -39,6 +39,7 @@ pub mod security;
 pub mod security_users;
 pub mod shared_map;
 pub mod slack;
+pub mod standby;
 mod stored_arc;
 pub mod tiers;
 pub mod topic_name;

@@ -43,6 +43,12 @@ public final class Clients {
         this.name = name;
         settings.putAll(Map.of("bootstrap.servers", args[0], "client.id", name, "metadata.max.age.ms", 1000, "enable.metrics.push", false,
                 "retry.backoff.max.ms", 200, "reconnect.backoff.max.ms", 200));
+        for (String argument : List.of(args).subList(3, args.length)) {
+            String[] parts = argument.split("[:=]", 3);
+            if (parts[0].equals("java")) {
+                settings.put(parts[1], parts[2]);
+            }
+        }
     }
 
     public static void main(String[] args) throws IOException {
@@ -81,7 +87,7 @@ public final class Clients {
 
     private KafkaProducer<String, String> producer() {
         // Records for a partition that is gone hold up a transaction until they expire.
-        settings.putAll(Map.of("max.block.ms", 2000, "request.timeout.ms", 4000, "delivery.timeout.ms", 5000));
+        Map.of("max.block.ms", 2000, "request.timeout.ms", 4000, "delivery.timeout.ms", 5000).forEach(settings::putIfAbsent);
         return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
     }
 

@@ -19,7 +19,8 @@ from confluent_kafka import (
     TopicPartition,
 )
 
-BOOTSTRAP, TOPIC, RESET = sys.argv[1:]
+BOOTSTRAP, TOPIC, RESET = sys.argv[1:4]
+OWN = [word.removeprefix("librdkafka:") for word in sys.argv[4:] if word.startswith("librdkafka:")]
 POLL_S = 0.2
 # Half as long again as transaction.timeout.ms, by which librdkafka must have failed each record.
 MISLAID_S = 90
@@ -45,6 +46,7 @@ class Client:
             "topic.metadata.refresh.interval.ms": 1000,
             "retry.backoff.max.ms": 200,
             "reconnect.backoff.max.ms": 200,
+            **dict(word.split("=", 1) for word in OWN),
         }
 
     def say(self, event: str) -> None:

@@ -5,6 +5,7 @@
 
 mod ledger;
 mod programs;
+mod switches;
 mod trial;
 
 use std::collections::BTreeMap;

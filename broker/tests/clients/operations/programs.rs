@@ -1,7 +1,8 @@
 //! `Programs`: the two processes with the stock clients, each of which runs five applications in threads.
 //!
-//! A program takes `BOOTSTRAP TOPIC AUTO_OFFSET_RESET`, and reads the lines `start NAME` and `stop NAME`. A name is `LIBRARY-ROLE`, and
-//! also the client id, the group and the transactional id. For librdkafka, `careful NAME` turns a flush before each abort on or off.
+//! A program takes `BOOTSTRAP TOPIC AUTO_OFFSET_RESET [LIBRARY:SETTING=VALUE ...]`, and reads the lines `start NAME` and `stop NAME`. A
+//! name is `LIBRARY-ROLE`, and also the client id, the group and the transactional id. For librdkafka, `careful NAME` turns a flush before
+//! each abort on or off.
 //! Each line of its output is a name and an event:
 //!
 //! | event | of |
@@ -66,7 +67,7 @@ pub(super) struct Programs {
 
 impl Programs {
     /// No application runs yet.
-    pub(super) fn launch(commands: &Commands, arguments: [&str; 3]) -> Programs {
+    pub(super) fn launch(commands: &Commands, arguments: &[&str]) -> Programs {
         let (ledger, logs) = (Arc::<Mutex<Ledger>>::default(), broker::dir());
         let launch = |(words, library): (&Vec<String>, &str)| {
             let mut command = Command::new(&words[0]);

@@ -84,7 +84,7 @@ impl Trial {
         }
         cluster.found(NODES);
         let (bootstrap, begins_at_end) = (Vec::from_iter((0..NODES).map(|node| cluster.address(node))).join(","), seed % 5 == 4);
-        let programs = Programs::launch(commands, [&bootstrap, TOPIC, if begins_at_end { "latest" } else { "earliest" }]);
+        let programs = Programs::launch(commands, &[&bootstrap, TOPIC, if begins_at_end { "latest" } else { "earliest" }]);
         let (random, began) = (Random::new(seed), Instant::now());
         let mut trial = Trial { programs, cluster, random, begins_at_end, skips_followers, deleted: Vec::new(), events: Vec::new(), began };
         let partitions = 2 + trial.below(2);

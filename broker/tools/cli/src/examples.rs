@@ -170,6 +170,10 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
             "coreline migrate --from kafka:9092 --cutover",
         ],
     ),
+    ("standby follow", &["coreline standby follow --from east:9092 -b west:9092"]),
+    ("standby status", &["coreline standby status -b west:9092"]),
+    ("standby promote", &["coreline standby promote -b west:9092", "coreline standby promote -b west:9092 --source-lost --execute"]),
+    ("standby rejoin", &["coreline standby rejoin --from west:9092 -b east:9092 --execute"]),
     (
         "schema register",
         &[

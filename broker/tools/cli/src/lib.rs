@@ -15,7 +15,7 @@
 //! | `kafka_words` | options of Kafka's own tools |
 //! | `topic/`, `group/`, `transaction/`, `offsets/`, `config/`, `quota`, `clients`, `acl/`, `cluster/`, `produce/`, `consume/` | the commands |
 //! | `user`, `token`, `password`, `local` | users and tokens, their secrets, and the operator socket |
-//! | `backup`, `migrate`, `restore`, `tier/` | the arguments and the output of what `coreline_transfer` does |
+//! | `backup`, `migrate`, `restore`, `standby`, `tier/` | the arguments and the output of what `coreline_transfer` does |
 //! | `schema/` | the schema registry |
 //! | `explain` | why a record was late |
 //! | `ready` | the health check of a container |
@@ -64,6 +64,7 @@ mod record_input;
 mod remote;
 mod restore;
 mod schema;
+mod standby;
 mod template;
 mod tier;
 mod token;
@@ -120,6 +121,8 @@ pub enum ToolCommand {
     Schema(Box<Invocation<schema::SchemaCommand>>),
     /// Move from Kafka: copy topics, offsets, ACLs and quotas, follow them, and cut over.
     Migrate(Box<migrate::MigrateArgs>),
+    /// Keep a second cluster current, and switch to it: follow, status, promote, rejoin.
+    Standby(Box<Invocation<standby::StandbyCommand>>),
     /// Back up a running cluster to a directory or an S3 bucket: create, list, verify, restore.
     Backup(Box<Invocation<backup::BackupCommand>>),
     /// Operate tiered storage: status, verify, restore, claim.
@@ -160,6 +163,7 @@ fn carry_out(command: &ToolCommand) -> Result<(), Failure> {
         ToolCommand::Transaction(args) => transaction::run(args),
         ToolCommand::Schema(args) => schema::run(args),
         ToolCommand::Migrate(args) => migrate::run(args),
+        ToolCommand::Standby(invocation) => standby::run(invocation),
         ToolCommand::Backup(args) => backup::run(args),
         ToolCommand::Tier(args) => tier::run(args),
         ToolCommand::Client(args) => clients::run(args),

@@ -173,7 +173,7 @@ impl Row for TopicRow {
     }
 }
 
-fn parse_rate(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_rate(text: &str) -> Result<u64, String> {
     let lower = text.to_ascii_lowercase();
     let bare = lower.trim_end_matches("/s").trim_end_matches('b').trim_end_matches('i');
     let scaled = [('k', 10), ('m', 20), ('g', 30)].into_iter().find_map(|(unit, bits)| Some((bare.strip_suffix(unit)?, bits)));

@@ -95,6 +95,11 @@ impl Source {
         Source { from, from_config, from_property, from_profile: None, from_tls: false, from_user: None }
     }
 
+    /// The same with these addresses, unless it has some.
+    pub(crate) fn or_at(&self, addresses: String) -> Source {
+        Source { from: self.from.clone().or(Some(addresses)), ..self.clone() }
+    }
+
     /// The source's schema registry, with the login and the certificates of the source's settings only.
     pub(crate) fn registry(&self, url: &str, timeout: Duration) -> Result<Arc<Registry>, Failure> {
         sasl::refuse_passwords(&self.from_property).map_err(Failure::Usage)?;

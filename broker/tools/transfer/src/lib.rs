@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `backup/` | backups in a directory or a bucket |
 //! | `tier/` | verifying, claiming and restoring the store of tiered storage |
-//! | `migrate/` | copying and following another cluster, and the cutover |
+//! | `migrate/` | copying and following another cluster, the cutover, and a standby |
 //! | `shrink/` | fewer partitions, also for the simulation |
 //! | `restore/` | the driver of both restores |
 //! | `compaction/` | whether the gaps of a copy are harmless |

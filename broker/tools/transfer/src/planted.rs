@@ -15,6 +15,8 @@ pub(crate) enum Fault {
     RestoreAddsRules,
     /// A wave of a migration writes the source's rules over those of the operator.
     WaveUndoesOperator,
+    /// The promotion of a standby cuts no log. `tests/cluster/standby/losses.rs` must find this one.
+    PromotionCutsNothing,
 }
 
 impl Fault {

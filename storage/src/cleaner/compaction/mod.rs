@@ -173,7 +173,7 @@ async fn judge_log<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, cuts: C
                 segments: &segments,
                 log_start: state.log_start,
                 cleaned_to,
-                last_stable: state.last_stable_offset(),
+                last_stable: state.last_stable_offset().min(log.compacts_below.get()),
                 now_ms,
             })
         };

@@ -42,7 +42,7 @@ enum Work {
 
 /// Whether a command works on a closed topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Command {
+pub(super) enum Command {
     Gone,
     Unseen,
     /// It runs, or none is needed now.
@@ -66,7 +66,7 @@ impl Closed {
             Purpose::ShrinkTo(_) | Purpose::ShrinkFrom(_) => Work::Shrink,
             Purpose::Import { .. } if closure.source.starts_with(RESTORE_SOURCE) => Work::Restore,
             Purpose::Import { .. } if closure.source.starts_with(TIER_RESTORE_SOURCE) => Work::TierRestore,
-            Purpose::Import { .. } => {
+            Purpose::Import { .. } | Purpose::Handover => {
                 note = serde_json::from_str(&closure.note).unwrap_or_default();
                 if note.is_running { Work::Migration } else { Work::RestingMigration }
             }
@@ -84,6 +84,9 @@ struct Alike<'a> {
 }
 
 pub(super) fn judge(facts: &Facts) -> Findings {
+    if let Some(own) = facts.closed.get(coreline_wire::message::standby::TOPIC) {
+        return super::standby::judge(facts, &own.note, command_of(facts, own));
+    }
     let mut runs: BTreeMap<Run, Note> = BTreeMap::new();
     facts.closed.values().for_each(|closed| runs.entry(closed.run).or_default().merge(&closed.note));
     let mut verdict = Findings::default();
@@ -239,7 +242,10 @@ mod tests {
             let older = facts(IMPORT, "cluster c", r#"{"is_running": true, "copied_ms": 0}"#, None);
             all.closed.insert("u".into(), older.closed["t"].clone());
             let health = health::judge(&all);
-            assert_eq!(health.copies, Copies { age_ms: Some(now_ms - 100_000), causes: causes.iter().copied().collect() });
+            assert_eq!(
+                health.copies,
+                Copies { age_ms: Some(now_ms - 100_000), causes: causes.iter().copied().collect(), is_standby: false }
+            );
             let findings = if causes.is_empty() { &health.notes } else { &health.problems };
             assert!(health.healthy == causes.is_empty() && findings.iter().any(|one| one.what.ends_with(end)), "{health:?}");
         }

@@ -22,6 +22,16 @@ pub(super) struct Note {
     /// The copy has all that the source had at this time; 0 if it has never caught up. Earlier releases do not tell.
     pub(super) copied_ms: Option<i64>,
     pulse: Option<Pulse>,
+    /// Only in the note of a standby's own topic.
+    pub(super) standby: Option<Role>,
+}
+
+/// What health reads of a standby's role.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Role {
+    /// A command that has to end before anybody copies.
+    pub(super) step: Option<String>,
 }
 
 /// What a running command has said last.
@@ -62,6 +72,8 @@ pub struct Copies {
     pub age_ms: Option<i64>,
     /// What holds any of them up.
     pub causes: BTreeSet<Cause>,
+    /// The copy is that of a standby, which has no other.
+    pub is_standby: bool,
 }
 
 impl Note {

@@ -16,6 +16,7 @@ mod majority;
 mod queues;
 mod racks;
 mod sick;
+mod standby;
 mod symptom;
 mod tails;
 

@@ -46,6 +46,7 @@ symptoms! {
     GivenUpJobs: "a-queue-gives-records-up",
     DeletedTopic: "a-deleted-topic",
     ClosedTopic: "a-topic-stays-locked",
+    Standby: "a-standby-is-held-up",
     Defaults: "a-default-does-not-apply",
     NoController: "no-controller",
     StaleMetadata: "stale-metadata",

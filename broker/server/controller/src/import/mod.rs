@@ -2,6 +2,8 @@
 //!
 //! `coreline_wire::message::import` has the meaning of each request. It is decided on a draft of the image, and stands or falls as a whole.
 
+pub(crate) mod standby;
+
 use coreline_metadata::config::promise::Promise;
 use coreline_metadata::image::is_internal_topic;
 use coreline_metadata::import::{ImportRecord, hidden_name};
@@ -14,6 +16,7 @@ use coreline_wire::ids::{BrokerId, LeaderEpoch, ProducerId, TopicId, TopicPartit
 use coreline_wire::message::import::{
     self, ALL_TEXT_BYTES_MAX, Begin, ClosedTopic, Closure, Control, Imports, Producers, Purpose, Run, TEXT_BYTES_MAX,
 };
+use coreline_wire::message::standby::TOPIC;
 
 use super::decision::{Decision, Env};
 use super::topic::{self, Taken};
@@ -73,6 +76,10 @@ pub fn check_feature(image: &MetadataImage, control: &Control) -> Outcome<()> {
     if matches!(control, Control::Begin(Begin { producers: Producers::Renew { .. }, .. })) {
         return producer_id::check_level(image);
     }
+    if matches!(control, Control::Standby(_)) && !image.has_level(feature::SAFETY, 1) {
+        let why = "A standby needs the feature safety.version, which comes on once every node is upgraded and running.";
+        return refuse(ErrorCode::UnsupportedVersion, why);
+    }
     let why = "This needs the feature coreline.version, which comes on once every node is upgraded and running.";
     if image.has_level(feature::CORELINE, 1) { Ok(()) } else { refuse(ErrorCode::UnsupportedVersion, why) }
 }
@@ -82,6 +89,7 @@ pub(super) fn is_closed(image: &MetadataImage, topic: &TopicImage) -> ApiError {
     let name = image.public_name(topic);
     let why = match image.shrink_of(topic.id) {
         Some(_) => format!("Topic '{name}' is being shrunk: finish that, or run `coreline topic shrink {name} --cancel`."),
+        None if image.standby().is_some() => return standby::refusal(),
         None => format!("Topic '{name}' is being imported from {}.", image.closure(topic.id).map_or("", |closure| &closure.source)),
     };
     ApiError::new(ErrorCode::PolicyViolation, why)
@@ -103,6 +111,7 @@ impl Draft {
             Control::PauseCommits { .. } | Control::ResumeCommits { .. } => {
                 return Err(ApiError::new(ErrorCode::InvalidRequest, "Each broker pauses its own commits."));
             }
+            Control::Standby(request) => return self.standby(request, env),
             Control::Begin(begin) => return self.begin(begin, env),
             Control::Shrink { topic, partitions, .. } => return self.shrink(topic, *partitions, env),
             Control::Promote { run, topics } => (run, topics.iter().try_for_each(|id| self.promote(*run, *id))),
@@ -115,6 +124,7 @@ impl Draft {
 
     fn begin(&mut self, begin: &Begin, env: &mut Env<'_>) -> Outcome<(Run, Vec<TopicId>)> {
         check_text(&begin.source)?;
+        self.check_import(begin.run, &begin.source)?;
         if begin.source.len().saturating_mul(begin.topics.len()) > ALL_TEXT_BYTES_MAX {
             return refuse(ErrorCode::PolicyViolation, "The name of the source is too long for so many topics.");
         }
@@ -151,13 +161,13 @@ impl Draft {
                 self.create(&topic, new.id, closure.clone(), env)?
             }
             Some((_, None)) => return exists("It exists already, and is open to clients.".into()),
-            Some((_, Some(known))) if (known.purpose, &known.source) != (closure.purpose, &closure.source) => {
+            Some((_, Some(known))) if known.source != closure.source || ![closure.purpose, Purpose::Handover].contains(&known.purpose) => {
                 return exists(format!("Another import has it, from {}.", known.source));
             }
             Some((id, _)) if new.id.is_some_and(|wanted| wanted != id) => return exists(format!("Its import has begun with the id {id}.")),
             Some((_, Some(known))) if known.run > closure.run => return Err(fenced(&known)),
             Some((id, Some(known))) => {
-                self.close(id, Closure { run: closure.run, ..known });
+                self.close(id, Closure { run: closure.run, purpose: closure.purpose, ..known });
                 id
             }
         };
@@ -288,7 +298,7 @@ impl Draft {
             return Ok(());
         }
         let is_old = matches!(self.held(run, id)?.purpose, Purpose::ShrinkTo(_));
-        if is_old || self.image.is_hidden(topic) || self.image.imports.reborn.contains_key(&id) {
+        if is_old || self.image.standby().is_some() || self.image.is_hidden(topic) || self.image.imports.reborn.contains_key(&id) {
             return Err(out_of_turn());
         }
         self.add(ImportRecord::Open(id));
@@ -298,7 +308,8 @@ impl Draft {
     fn cancel(&mut self, run: Run, id: TopicId) -> Outcome<()> {
         let Some(topic) = self.image.live_topic(id) else { return Ok(()) };
         match self.held(run, id)?.purpose {
-            Purpose::Import { .. } => self.extend([MetadataRecord::RemoveTopic { id: id.0 }]),
+            _ if self.image.standby().is_some() && &*topic.name == TOPIC => return Err(standby::refusal()),
+            Purpose::Import { .. } | Purpose::Handover => self.extend([MetadataRecord::RemoveTopic { id: id.0 }]),
             Purpose::ShrinkFrom(old) if self.image.is_hidden(topic) => self.add(ImportRecord::Open(old)),
             Purpose::ShrinkFrom(_) => {
                 return refuse(ErrorCode::PolicyViolation, "The topic has its new partitions already, so the shrink can only be finished.");

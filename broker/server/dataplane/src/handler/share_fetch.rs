@@ -143,6 +143,7 @@ async fn in_session(api: ApiKey, visit: &Visit<'_>, request: ShareRequest, turn:
             ctx.connection.meter.fetched(row.id.topic, bytes);
         }
         if errors.iter().any(|error| matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
+            && image.standby().is_none()
             && let Some(now) = image.partition(row.id).filter(|now| ![BrokerId::NONE, shard.node_id()].contains(&now.leader))
         {
             row.current_leader = leaders.name(CurrentLeader { id: now.leader, epoch: now.leader_epoch });

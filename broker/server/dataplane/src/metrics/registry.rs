@@ -448,6 +448,10 @@ specs! {
         MIGRATION_AGE: Gauge = "coreline_migration_age_seconds",
         /// 1 while a migration is stuck, by cause: source, target, refusal or command.
         MIGRATION_STUCK: Gauge = "coreline_migration_stuck",
+        /// On a standby: the age of the copy, once it has caught up. It counts from a report that comes every second.
+        STANDBY_AGE: Gauge = "coreline_standby_age_seconds",
+        /// 1 while the copy of a standby is held up, by cause: source, target, refusal or command.
+        STANDBY_STUCK: Gauge = "coreline_standby_stuck",
         /// Time until the first certificate of a listener's chain or truststore expires, by listener.
         CERTIFICATE_LEFT: Gauge = "coreline_tls_certificate_left_seconds",
         /// 1 if a listener's files have changed but cannot be used, so that it keeps the old certificates, by listener.
@@ -492,7 +496,8 @@ mod tests {
             assert_eq!(metric.name.ends_with("_total"), metric.kind == MetricKind::Counter, "{}: _total is for counters", metric.name);
             let is_vital = super::super::vitals::OF_NODE.contains(metric) || super::super::vitals::OF_LINKS.contains(metric);
             let is_divided = Gauge::ALL.iter().any(|gauge| gauge.spec() == *metric && gauge.divisor() > 1);
-            let is_gauge_in_seconds = is_vital || is_divided || [OBJECTIVE_SECONDS, CERTIFICATE_LEFT, MIGRATION_AGE].contains(metric);
+            let is_gauge_in_seconds =
+                is_vital || is_divided || [OBJECTIVE_SECONDS, CERTIFICATE_LEFT, MIGRATION_AGE, STANDBY_AGE].contains(metric);
             assert_eq!(
                 metric.name.ends_with("_seconds") && metric.name.starts_with("coreline_") && !is_gauge_in_seconds,
                 metric.kind == MetricKind::Histogram,

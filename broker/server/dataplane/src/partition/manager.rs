@@ -102,6 +102,7 @@ pub struct PartitionManager<D: Disk> {
     pub(super) moved: RefCell<BTreeSet<TopicPartition>>,
     /// Those that wait until their logs are compared with their leaders'.
     pub(super) passed_over: super::lifecycle::deletion_hold::PassedOver,
+    pub(super) due_cuts: super::lifecycle::cuts::DueCuts,
     /// Those that are being emptied or opened.
     pub(super) settling: RefCell<BTreeSet<TopicPartition>>,
     /// The newest image, which the partitions match or are being changed to.
@@ -158,6 +159,7 @@ impl<D: Disk> PartitionManager<D> {
             closer: Default::default(),
             moved: RefCell::default(),
             passed_over: Default::default(),
+            due_cuts: Default::default(),
             image: RefCell::new(Arc::new(MetadataImage::empty())),
             replicator: RefCell::default(),
             held_until: Cell::new(None),
@@ -244,6 +246,10 @@ impl<D: Disk> PartitionManager<D> {
         };
         let image = self.image.borrow();
         let partition = image.partition(id).filter(|partition| partition.leader != BrokerId::NONE && partition.leader != excluded)?;
+        // A client that has seen the epochs of a standby would ignore the leaders of the live site.
+        if image.standby().is_some() {
+            return None;
+        }
         Some(CurrentLeader { id: partition.leader, epoch: partition.leader_epoch })
     }
 
@@ -264,6 +270,7 @@ impl<D: Disk> PartitionManager<D> {
     }
 
     pub(super) fn assigned(&self, partition: &Partition<D>) {
+        self.note_due_cut(partition);
         if let Some(replicator) = self.replicator() {
             replicator.assigned(partition);
         }

@@ -98,6 +98,8 @@ pub struct PartitionConfig {
     pub evicts_slow_followers: bool,
     /// Set while the topic is closed to clients.
     pub closed: Option<Closed>,
+    /// Set if the topic has belonged to a standby that has named offsets of it.
+    pub(crate) bounds: Option<Arc<coreline_metadata::standby::Bounds>>,
     /// Set if the topic was ever deleted.
     pub(crate) past: Option<Arc<Past>>,
     /// Set if the topic validates the schema ids of records.
@@ -129,7 +131,9 @@ impl PartitionConfig {
         }
         let closed = Closed::of(image, topic, log.cleanup_policy.compact);
         if let Some(closed) = closed {
-            log.cleanup_policy = CleanupPolicy { delete: false, compact: false };
+            // The log start follows the source's, but a standby has to compact by itself.
+            log.cleanup_policy =
+                CleanupPolicy { delete: false, compact: closed.is_compacted && closed.is_of_standby && closed.is_filling() };
             // The source is given up as soon as the copy is acknowledged.
             if !closed.is_deleted && !crate::planted::planted!(ImportNotFlushed) {
                 log.durability = DurabilityClass::Durable;
@@ -146,6 +150,7 @@ impl PartitionConfig {
             log,
             tier,
             closed,
+            bounds: image.topic_id(topic).and_then(|id| image.imports.standby.bounds.get(&id)).cloned(),
             past: image.topic_id(topic).and_then(|id| image.past(id)).cloned(),
             schemas: append::schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
@@ -322,7 +327,7 @@ impl<D: Disk> Partition<D> {
         let min_isr = self.config.borrow().needed_in_sync(&assigned);
         // A node that is elected during a repair leads when that has ended.
         if !(self.repairing.get() && assigned.leader == self.broker) {
-            let awaits_reset = !led && assigned.leader == self.broker && self.is_behind_tier();
+            let awaits_reset = assigned.leader == self.broker && (!led && self.is_behind_tier() || self.void_from().is_some());
             let compares = self.update_comparison(&assigned);
             match self.update_trust(&assigned, &role) || compares || awaits_reset {
                 true => role.stand_by(assigned.leader_epoch),
@@ -333,6 +338,7 @@ impl<D: Disk> Partition<D> {
             leader.want_slack(self.config.borrow().commit.as_ref(), self.slack_with(&assigned.isr));
         }
         self.log.set_has_tier(self.has_tier());
+        self.log.compact_below(self.settled_end());
         // Followers hold them too, because any of them may be the leader when the absent replica returns.
         self.log.hold_deletions(assigned.isr.len() < assigned.replicas.len());
         if assigned.isr.contains(&self.broker) && !self.repairing.get() {

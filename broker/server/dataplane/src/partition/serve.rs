@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use coreline_balancer::ReplicaLoad;
 use coreline_storage::cleaner::setbacks::Setback;
+use coreline_storage::data_dir::tails::Tail;
 use coreline_storage::io::Disk;
+use coreline_storage::log::KeepError;
 use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
 use coreline_wire::error_code::ErrorCode;
@@ -68,6 +70,8 @@ pub trait Partitions<R> {
     fn has_earlier_life(&self) -> bool;
     /// Stamps the node's data directories: no shard has a log of an id that has returned up to this position of the metadata log.
     fn stamp(&self, position: u64) -> LocalBoxFuture<'_, Result<(), StorageError>>;
+    /// See [`coreline_storage::disks::Stores::keep_batches`].
+    fn keep<'a>(&'a self, topic: &'a str, tail: Tail, batches: &'a [u8], bytes_max: u64) -> LocalBoxFuture<'a, Result<(), KeepError>>;
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
@@ -188,6 +192,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn stamp(&self, position: u64) -> LocalBoxFuture<'_, Result<(), StorageError>> {
         Box::pin(self.stores().stamp(position))
+    }
+
+    fn keep<'a>(&'a self, topic: &'a str, tail: Tail, batches: &'a [u8], bytes_max: u64) -> LocalBoxFuture<'a, Result<(), KeepError>> {
+        Box::pin(self.stores().keep_batches(topic, tail, batches, bytes_max))
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {

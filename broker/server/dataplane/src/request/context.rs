@@ -296,6 +296,11 @@ impl ConnectionState {
         self.login.get().unwrap_or(&self.principal)
     }
 
+    /// Whether the client has sent a Produce request on it.
+    pub fn has_produced(&self) -> bool {
+        self.written.borrow().are_used()
+    }
+
     /// Takes the groups of a login. No request may be under way.
     pub(crate) fn follow_groups(&self, principal: &Principal) {
         let member = Some(principal).filter(|principal| !principal.groups().is_empty());

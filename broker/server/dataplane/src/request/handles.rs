@@ -32,6 +32,11 @@ impl Handles {
         }
     }
 
+    /// True after the first Produce request.
+    pub(crate) fn are_used(&self) -> bool {
+        self.metadata_generation > 0
+    }
+
     /// The topic with a name or an id.
     #[inline]
     pub(crate) fn find(&self, is_it: impl Fn(&str, TopicId) -> bool) -> Option<Writable> {

@@ -7,30 +7,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::batches::Position;
 use coreline_client::offsets::LATEST;
-use coreline_client::{ClientError, Cluster, Partition, To, text};
+use coreline_client::{ClientError, Cluster, Partition, text};
 use coreline_tier::pack;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::validate;
-use kafka_protocol::messages::GroupId;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
 use super::instant::Filter;
 use crate::groups::{self, Groups};
 use crate::topics::{self, Offsets};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Groups in one request.
-const AT_ONCE: usize = 200;
 /// After a batch that unpacks to more, all groups are read again.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
-pub(super) struct GroupOffsets {
-    pub(super) groups: Groups,
+/// Groups by their partitions of the offsets topic.
+pub(crate) type Written = BTreeMap<Partition, BTreeSet<String>>;
+
+pub(crate) struct GroupOffsets {
+    pub(crate) groups: Groups,
     /// `groups` shows every transaction that has records below these offsets. `None` if the user may not read the offsets topic.
     settled: Option<Offsets>,
 }
 
 impl GroupOffsets {
-    pub(super) fn read(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<GroupOffsets, ClientError> {
+    pub(crate) fn read(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<GroupOffsets, ClientError> {
         let settled = if_allowed(ends(cluster, true))?;
         Ok(GroupOffsets { groups: groups::read(cluster, is_wanted)?, settled })
     }
@@ -59,16 +61,23 @@ impl GroupOffsets {
         Ok(())
     }
 
-    fn read_again(
-        &mut self,
-        cluster: &mut Cluster,
-        written: &BTreeMap<Partition, BTreeSet<String>>,
-        is_wanted: Filter<'_>,
-    ) -> Result<(), ClientError> {
+    /// The groups that transactions have written to since the offsets were read. `None` if that cannot be told.
+    pub(crate) fn written(&self, cluster: &mut Cluster) -> Result<Option<Written>, ClientError> {
+        self.settled.as_ref().map_or(Ok(None), |settled| written_since(cluster, settled))
+    }
+
+    /// Takes one round trip.
+    pub(crate) fn read_again(&mut self, cluster: &mut Cluster, written: &Written, is_wanted: Filter<'_>) -> Result<(), ClientError> {
         let mut fresh = Groups::new();
-        for (node, led) in cluster.by_leader(&Vec::from_iter(written.keys().cloned()))? {
-            let names = Vec::from_iter(led.iter().flat_map(|partition| &written[partition]).map(|name| GroupId(text(name))));
-            names.chunks(AT_ONCE).try_for_each(|some| groups::read_committed(cluster, &To::Node(node), some, &mut fresh))?;
+        let partitions = written.iter().filter(|(_, names)| !names.is_empty()).map(|(partition, _)| partition.clone());
+        let by_leader = cluster.by_leader(&Vec::from_iter(partitions))?;
+        let make = |node, _| {
+            let names = by_leader[&node].iter().flat_map(|partition| &written[partition]);
+            let asked = names.map(|name| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None));
+            OffsetFetchRequest::default().with_groups(asked.collect())
+        };
+        for answer in cluster.call_each(&Vec::from_iter(by_leader.keys().copied()), make) {
+            groups::take_committed(answer?.groups, &mut fresh)?;
         }
         groups::retain(&mut fresh, |_, topic, _, _| is_wanted(topic));
         for name in written.values().flatten() {
@@ -88,10 +97,10 @@ fn ends(cluster: &mut Cluster, is_stable: bool) -> Result<Offsets, ClientError> 
 }
 
 /// The groups that transactions have written to from these offsets on. `None` if not all records since then can be read.
-fn written_since(cluster: &mut Cluster, settled: &Offsets) -> Result<Option<BTreeMap<Partition, BTreeSet<String>>>, ClientError> {
+fn written_since(cluster: &mut Cluster, settled: &Offsets) -> Result<Option<Written>, ClientError> {
     let ends = ends(cluster, false)?;
     let mut reached: Offsets = ends.keys().map(|partition| (partition.clone(), settled.get(partition).copied().unwrap_or(0))).collect();
-    let mut written = BTreeMap::<Partition, BTreeSet<String>>::new();
+    let mut written = Written::new();
     loop {
         reached.retain(|partition, offset| *offset < ends[partition]);
         if reached.is_empty() {

@@ -25,15 +25,15 @@ use crate::groups::Groups;
 use crate::topics::{self, Offsets};
 use crate::{pause, some_of};
 
-pub(super) type Filter<'a> = &'a dyn Fn(&str) -> bool;
+pub(crate) type Filter<'a> = &'a dyn Fn(&str) -> bool;
 
-pub(super) struct Instant {
-    pub(super) time_ms: i64,
+pub(crate) struct Instant {
+    pub(crate) time_ms: i64,
     pub(super) nodes: usize,
-    pub(super) topics: Vec<Topic>,
+    pub(crate) topics: Vec<Topic>,
     /// From the log start to the high watermark.
-    pub(super) offsets: BTreeMap<Partition, Range<i64>>,
-    pub(super) groups: Groups,
+    pub(crate) offsets: BTreeMap<Partition, Range<i64>>,
+    pub(crate) groups: Groups,
 }
 
 /// What is read before the moment, because it may take long.
@@ -49,7 +49,7 @@ struct Prelude<'a> {
 
 impl Instant {
     /// With whole transactions. Topics that are being imported are left out.
-    pub(super) fn take(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Instant, ClientError> {
+    pub(crate) fn take(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Instant, ClientError> {
         let mut prelude = Prelude::read(cluster, is_chosen)?;
         let (mut ms, mut may_pause) = (PAUSE_MS_MAX / 8, cluster.can_import()?);
         let instant = cluster.retry(|cluster| {

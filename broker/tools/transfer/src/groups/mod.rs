@@ -18,6 +18,7 @@ use coreline_client::metadata::Topics;
 use coreline_client::{ClientError, Cluster, To, text, topic_name};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
 use serde::{Deserialize, Serialize};
 
@@ -197,7 +198,11 @@ pub(crate) fn check_read(code: i16, group: &str) -> Result<(), ClientError> {
 }
 
 pub(crate) fn read_committed(cluster: &mut Cluster, to: &To, names: &[GroupId], groups: &mut Groups) -> Result<(), ClientError> {
-    for found in cluster.fetch_offsets(to, names)? {
+    take_committed(cluster.fetch_offsets(to, names)?, groups)
+}
+
+pub(crate) fn take_committed(answers: Vec<OffsetFetchResponseGroup>, groups: &mut Groups) -> Result<(), ClientError> {
+    for found in answers {
         check_read(found.error_code, &found.group_id)?;
         let group = groups.entry(found.group_id.to_string()).or_default();
         for topic in found.topics {

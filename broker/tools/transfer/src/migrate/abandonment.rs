@@ -48,7 +48,7 @@ pub(super) fn run(
     let mut all = closed.clone();
     all.retain(|topic| topic.state.source.starts_with(LABEL));
     let addresses: BTreeSet<_> = all.iter().map(|topic| format!("; there is one from {}", Memo::of(topic).from.join(","))).collect();
-    let by_id = source.as_ref().map(|(metadata, _)| survey::label(metadata));
+    let by_id = source.as_ref().map(|(metadata, _)| survey::label(metadata, false));
     let is_named = |topic: &&ClosedTopic| {
         Some(&topic.state.source) == by_id.as_ref() || Memo::of(topic).from.iter().any(|address| from.brokers.contains(address))
     };

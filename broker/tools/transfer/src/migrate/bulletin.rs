@@ -15,6 +15,8 @@ use super::memo::Memo;
 
 /// Time between two looks for news.
 const INTERVAL: Duration = Duration::from_millis(250);
+/// A standby reports more often, because a second command waits to take over. The look after this time is the one after a second.
+const STANDBY_PULSE_MS: i64 = 900;
 
 /// The topic whose note is renewed, with the rest of that note.
 pub(super) struct Carrier {
@@ -41,7 +43,8 @@ impl Bulletin {
                 let Some(Carrier { run, topic, memo }) = &*held else { continue };
                 let (copied_ms, pulse) = look();
                 let state = Some((copied_ms > 0, pulse.hold.as_ref().map(|hold| hold.cause)));
-                if state != told || !(0..PULSE_MS).contains(&(pulse.at_ms - told_ms)) {
+                let every_ms = if memo.standby.is_some() { STANDBY_PULSE_MS } else { PULSE_MS };
+                if state != told || !(0..every_ms).contains(&(pulse.at_ms - told_ms)) {
                     (told_ms, told) = (pulse.at_ms, state);
                     let note = Memo { copied_ms: Some(copied_ms), pulse: Some(pulse), ..memo.clone() }.note();
                     // The command's own requests report a target that does not answer, and a run that has ended.

@@ -94,7 +94,7 @@ impl Board {
 }
 
 #[derive(Default)]
-struct Shared {
+pub(super) struct Shared {
     board: Mutex<Board>,
     /// Signals that bytes were released.
     room: Condvar,
@@ -395,7 +395,7 @@ impl Worker<'_> {
 
 /// The batch at an offset or after it; `None` if the offset is out of range or at the end. A thread that holds bytes already passes no
 /// `shared`, because it could wait for itself.
-fn first_batch(
+pub(super) fn first_batch(
     shared: Option<&Shared>,
     cluster: &mut Cluster,
     partition: &Partition,

@@ -243,7 +243,7 @@ impl Standing {
 }
 
 /// Whether the copy reaches the source's present log ends within `--max-lag`.
-fn is_close_behind(migration: &mut Migration<'_>) -> Outcome<bool> {
+pub(super) fn is_close_behind(migration: &mut Migration<'_>) -> Outcome<bool> {
     let mut ends = offsets(&mut migration.clusters.source, &partitions(&migration.survey.copied), LATEST, false).on_source()?;
     let began = Instant::now();
     loop {

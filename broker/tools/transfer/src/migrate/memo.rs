@@ -34,6 +34,12 @@ pub(super) struct Memo {
     /// In the note of one topic of a command that runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) pulse: Option<Pulse>,
+    /// In the note of a standby's own topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) standby: Option<super::standby::Role>,
+    /// The topic was undeleted on a standby, so it stays although the source lacks it. The controller writes this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_undeleted: bool,
 }
 
 impl Memo {

@@ -17,6 +17,7 @@ use super::copier::Copier;
 use super::memo::{self, Memo};
 use super::mirror::Mirror;
 use super::registry::Follower;
+use super::standby::upkeep::{self, Upkeep};
 use super::survey::{Clusters, Survey, start_over};
 use super::track::Track;
 use super::trouble::{OnSide, Outcome, Trouble};
@@ -33,13 +34,15 @@ const TIMEOUTS_MAX: u32 = 10;
 const SAID_MAX: usize = 10_000;
 
 /// What the main thread does again and again, with the seconds in between.
-const CHORES: [(u64, fn(&mut Migration<'_>) -> Outcome<()>); 7] = [
+pub(super) type Chore = (u64, fn(&mut Migration<'_>) -> Outcome<()>);
+
+const CHORES: &[Chore] = &[
     (1, |migration| migration.sync_topics()),
     (30, |migration| migration.measure()),
     (5, |migration| migration.sync_settings()),
     (5, |migration| migration.sync_rules(false).map(drop)),
     (2, |migration| migration.sync_groups()),
-    (5, |migration| if migration.registry.as_ref().is_some_and(Follower::is_due) { migration.sync_schemas(false) } else { Ok(()) }),
+    (5, |migration| migration.sync_due_schemas()),
     (1, |migration| migration.settle_doubts()),
 ];
 
@@ -59,8 +62,10 @@ pub(super) struct Migration<'a> {
     pub(super) epochs: BTreeMap<String, Vec<i32>>,
     /// Bytes, log start and log end on the source.
     extents: BTreeMap<Partition, (u64, i64, i64)>,
-    /// When each of [`CHORES`] is due.
-    due: [Instant; CHORES.len()],
+    /// Each chore, and when it is due.
+    chores: Vec<(Instant, Chore)>,
+    /// `None` unless the target is a standby.
+    pub(super) standby: Option<Upkeep>,
     /// The first and the last error since the last progress.
     outage: Option<(Instant, Instant)>,
     /// The sum of the copy's log ends at the last look.
@@ -76,10 +81,18 @@ pub(super) struct Migration<'a> {
 
 impl<'a> Migration<'a> {
     /// Takes the topics over from any earlier command, and starts to copy.
-    pub(super) fn begin(args: &'a Options, mut clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
+    pub(super) fn begin(
+        args: &'a Options,
+        mut clusters: Clusters,
+        survey: Survey,
+        had_imports: bool,
+        standby: Option<Upkeep>,
+    ) -> Outcome<Migration<'a>> {
         let copier = Copier::default();
         let earlier: Option<Vec<_>> = survey.copied.iter().map(|topic| survey.closed.get(&topic.name)).collect();
-        copier.board().progress.copied_ms = earlier.and_then(|copies| memo::copied_ms(&survey.ledger.copies, copies)).unwrap_or(0);
+        let copied_ms = standby.as_ref().map(Upkeep::copied_ms).or_else(|| memo::copied_ms(&survey.ledger.copies, earlier?));
+        copier.board().progress.copied_ms = copied_ms.unwrap_or(0);
+        let chores = if standby.is_some() { upkeep::CHORES } else { CHORES };
         let mut migration = Migration {
             args,
             producers: plan::producers(args, &mut clusters.source)?,
@@ -87,13 +100,14 @@ impl<'a> Migration<'a> {
             mirror: Mirror::new(&mut clusters, had_imports)?,
             clusters,
             survey,
-            run: 0,
+            run: standby.as_ref().map_or(0, Upkeep::run),
+            standby,
             copier,
             registry: None,
             meter: Meter::new("copied"),
             epochs: BTreeMap::new(),
             extents: BTreeMap::new(),
-            due: [Instant::now(); CHORES.len()],
+            chores: chores.iter().map(|chore| (Instant::now(), *chore)).collect(),
             outage: None,
             copied_offsets: 0,
             tries: BTreeMap::new(),
@@ -102,8 +116,9 @@ impl<'a> Migration<'a> {
             is_resting: false,
         };
         migration.copier.board().rate = args.rate;
+        *migration.bulletin.carrier() = migration.standby.as_ref().map(|upkeep| upkeep.carrier(migration.mirror.has_rights));
         migration.persist(Migration::sync_topics)?;
-        if !args.cutover {
+        if !args.cutover && migration.standby.is_none() {
             fence::lift_leftovers(&mut migration.clusters.source, &migration.survey.names())?;
         }
         Ok(migration)
@@ -130,10 +145,10 @@ impl<'a> Migration<'a> {
 
     /// Does what is due, shows the progress and waits a moment.
     pub(super) fn tick(&mut self) -> Outcome<()> {
-        for (place, (seconds, chore)) in CHORES.into_iter().enumerate() {
-            if self.due[place] <= Instant::now() {
+        for (place, (due, (seconds, chore))) in self.chores.clone().into_iter().enumerate() {
+            if due <= Instant::now() {
                 let seconds = if self.attempt(chore)?.is_some() { seconds } else { 1 };
-                self.due[place] = Instant::now() + Duration::from_secs(seconds);
+                self.chores[place].0 = Instant::now() + Duration::from_secs(seconds);
                 self.show_progress();
             }
         }
@@ -146,7 +161,7 @@ impl<'a> Migration<'a> {
     /// Reports what the copying threads have met.
     pub(super) fn heed_copier(&mut self) -> Outcome<()> {
         let obstacles = self.obstacles();
-        self.copier.board().progress.obstacle = obstacles.first().cloned();
+        self.copier.board().progress.obstacle = obstacles.first().cloned().or_else(|| self.standby.as_ref()?.stale_point());
         obstacles.into_iter().for_each(|why| self.say_once(why));
         self.attempt(|migration| migration.copier.board().trouble.take().map_or(Ok(()), Err)).map(drop)
     }
@@ -195,7 +210,8 @@ impl<'a> Migration<'a> {
     fn obstacles(&self) -> Vec<String> {
         let board = self.copier.board();
         let stopped = board.tracks.iter().filter_map(|(partition, track)| {
-            track.stopped.as_ref().map(|why| format!("{} is stopped: {why}; {}", named(partition), start_over(&partition.0)))
+            let next = || if self.standby.is_some() { "run `coreline standby rejoin`".to_owned() } else { start_over(&partition.0) };
+            track.stopped.as_ref().map(|why| format!("{} is stopped: {why}; {}", named(partition), next()))
         });
         let schemas = self.registry.iter().filter(|registry| !registry.is_whole).map(|_| "not all schemas can be copied".to_owned());
         stopped.chain(self.survey.refused.values().cloned()).chain(self.mirror.refused.iter().cloned()).chain(schemas).collect()
@@ -230,9 +246,16 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
+    pub(super) fn sync_due_schemas(&mut self) -> Outcome<()> {
+        if self.registry.as_ref().is_some_and(Follower::is_due) { self.sync_schemas(false) } else { Ok(()) }
+    }
+
     /// Follows new topics, partitions and leaders.
     pub(super) fn sync_topics(&mut self) -> Outcome<()> {
-        let survey = self.clusters.survey()?;
+        let mut survey = self.clusters.survey()?;
+        if self.standby.is_some() {
+            survey = self.follow_deletions(survey)?;
+        }
         if survey.label != self.survey.label {
             return Err(Trouble::failed("another cluster answers at the address of the source"));
         }
@@ -243,7 +266,7 @@ impl<'a> Migration<'a> {
                 // The topic has been cut over, so its fence must stay.
                 None if !self.is_stopped(name) && survey.opened.iter().any(|topic| topic.name == *name) => return Err(Trouble::Replaced),
                 // Deleting the copy is the advice for a topic that cannot go on.
-                None if self.survey.refused.contains_key(name) || self.is_stopped(name) => {}
+                None if self.survey.refused.contains_key(name) || self.is_stopped(name) || self.standby.is_some() => {}
                 None => return Err(Trouble::failed(format!("another command has deleted the copy of topic '{name}'"))),
             }
         }
@@ -256,6 +279,7 @@ impl<'a> Migration<'a> {
         };
         let changed = Vec::from_iter(self.survey.copied.iter().filter(|topic| !is_known(topic)).cloned());
         let announced = self.announce(&changed);
+        self.copier.board().progress.surveyed_ms = self.survey.at_ms;
         self.copier.board().progress.has_all_topics = announced.is_ok() && self.is_begun();
         let announced = announced.and_then(|()| self.save_memos());
         let mut board = self.copier.board();
@@ -277,6 +301,7 @@ impl<'a> Migration<'a> {
         self.copier.halt();
         self.copier.board().tracks.retain(|partition, _| partition.0 != topic);
         self.epochs.remove(topic);
+        self.forget_settled();
     }
 
     /// Creates these topics on the target, or brings their partitions and leader epochs and the producer ids up to date.
@@ -298,7 +323,7 @@ impl<'a> Migration<'a> {
             for index in 0..topic.leader_epochs.len() as i32 {
                 let doubts = u64::from(index < partitions_before && had_doubts);
                 let address = TopicPartition { topic: copy.id, partition: index };
-                let track = Track { address, leader: -1, doubts, ..Track::default() };
+                let track = Track { address, leader: -1, doubts, skips_deleted: self.standby.is_some(), ..Track::default() };
                 board.tracks.entry((topic.name.clone(), index)).or_insert(track);
             }
             self.epochs.insert(topic.name.clone(), topic.leader_epochs);
@@ -307,7 +332,7 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    fn measure(&mut self) -> Outcome<()> {
+    pub(super) fn measure(&mut self) -> Outcome<()> {
         let (source, partitions) = (&mut self.clusters.source, partitions(&self.survey.copied));
         let sizes = checks::sizes_if_told(source).on_source()?.unwrap_or_default().partitions;
         let starts = offsets(source, &partitions, EARLIEST, false).on_source()?;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_client::{ClientError, Cluster};
+use coreline_client::{ClientError, Cluster, Partition};
 use coreline_text::visible::harmless;
-use coreline_wire::message::import::{Control, REQUEST_BYTES_MAX};
+use coreline_wire::message::import::{ClosedTopic, Control, LogState, REQUEST_BYTES_MAX};
 
 use super::bulletin::Carrier;
 use super::memo::{self, Memo};
@@ -102,7 +102,7 @@ impl Migration<'_> {
         let mut carrier = self.bulletin.carrier();
         // After a write that has failed, nobody knows what the note says.
         *carrier = None;
-        let mut next_carrier = None;
+        let mut next_carrier = self.standby.as_ref().map(|upkeep| upkeep.carrier(self.mirror.has_rights));
         let mut board = self.copier.board();
         let (copied_ms, pulse) = board.look();
         for (name, copy) in self.survey.closed.iter().filter(|(name, _)| self.epochs.contains_key(*name)) {
@@ -126,6 +126,7 @@ impl Migration<'_> {
                 is_running: !self.is_resting,
                 copied_ms: Some(copied_ms),
                 pulse: carries.then(|| pulse.clone()),
+                ..Memo::default()
             };
             // Time that passes is the bulletin's business. A note that promises too much is not.
             let aged = Memo {
@@ -148,7 +149,9 @@ impl Migration<'_> {
         for (partition, track) in self.copier.board().tracks.iter_mut().filter(|(_, track)| track.doubts > 0) {
             track.is_doubt_noted |= doubted.contains(&partition.0);
         }
-        self.note_gone();
+        if self.standby.is_none() {
+            self.note_gone();
+        }
         Ok(())
     }
 
@@ -174,52 +177,71 @@ impl Migration<'_> {
         self.write_groups(wanted, false)
     }
 
-    /// Until the copy `is_complete`, a group that is ahead of it stands at its end. So a lost source leaves no offset out of range.
-    pub(super) fn write_groups(&mut self, mut wanted: Groups, is_complete: bool) -> Outcome<()> {
-        let target = &mut self.clusters.target;
-        let mut present = groups::stored(target, |topic| self.survey.copies(topic)).on_target()?;
-        let mut outdated = present.clone();
-        groups::retain(&mut outdated, |name, topic, index, _| {
-            wanted.get(name).is_none_or(|group| group.is_share != present[name].is_share || group.get(topic, index).is_none())
-        });
-        let mut results = Vec::from_iter(outdated.iter().map(|(name, group)| remove(target, name, group)));
-        present.retain(|name, _| !outdated.contains_key(name));
-        let board = self.copier.board();
-        groups::retain(&mut wanted, |name, topic, index, at| {
-            let Some(track) = board.tracks.get(&(topic.to_owned(), index)) else { return false };
-            match track.copy {
-                _ if is_complete => {}
-                Some(copy) if at.offset <= copy.end => {}
-                Some(copy) if copy.end > 0 => (at.offset, at.leader_epoch) = (copy.end, -1),
-                _ => return false,
-            }
-            if !is_complete {
-                at.finished.cut_at(track.copy.map_or(0, |copy| copy.end));
-            }
-            // Java's consumer waits for a leader with at least this epoch. One that the target has not reached is of another log.
-            let leader = self.survey.closed.get(topic).and_then(|copy| copy.leaders.get(index as usize));
-            if leader.is_none_or(|(_, epoch)| at.leader_epoch >= *epoch) {
-                at.leader_epoch = -1;
-            }
-            present.get(name).and_then(|group| group.get(topic, index)).is_none_or(|stored| !at.is_stored_as(stored))
-        });
-        drop(board);
-        for (name, group) in &wanted {
-            match groups::write_one(target, name, group) {
-                Err(error) if error.is_retriable() => return Err(error).on_target(),
-                result => results.push(result),
-            }
-        }
+    pub(super) fn write_groups(&mut self, wanted: Groups, is_complete: bool) -> Outcome<()> {
+        let logs = self.copier.board().tracks.iter().map(|(partition, track)| (partition.clone(), track.copy)).collect();
+        let mut copies = self.survey.closed.clone();
+        copies.retain(|name, _| self.survey.copies(name));
+        let refused = set_groups(&mut self.clusters.target, wanted, &copies, &logs, is_complete);
         self.clusters.go_on()?;
-        self.mirror.refused.clear();
-        for result in results {
-            match result.on_target() {
-                Err(Trouble::Final(failure)) => self.mirror.refused.extend(failure.sentence().map(str::to_owned)),
-                other => other?,
-            }
-        }
+        self.mirror.refused = refused?;
         Ok(())
     }
+}
+
+/// The logs of the copies, as far as they are known.
+pub(super) type Logs = BTreeMap<Partition, Option<LogState>>;
+
+/// Makes these the offsets of all groups in the copies, and returns why the target has refused any. Until the copy `is_complete`, a group
+/// that is ahead of it stands at its end. So a lost source leaves no offset out of range.
+pub(super) fn set_groups(
+    target: &mut Cluster,
+    mut wanted: Groups,
+    copies: &BTreeMap<String, ClosedTopic>,
+    logs: &Logs,
+    is_complete: bool,
+) -> Outcome<Vec<String>> {
+    let mut present = groups::stored(target, |topic| copies.contains_key(topic)).on_target()?;
+    let mut outdated = present.clone();
+    groups::retain(&mut outdated, |name, topic, index, _| {
+        wanted.get(name).is_none_or(|group| group.is_share != present[name].is_share || group.get(topic, index).is_none())
+    });
+    let mut results = Vec::from_iter(outdated.iter().map(|(name, group)| remove(target, name, group)));
+    present.retain(|name, _| !outdated.contains_key(name));
+    groups::retain(&mut wanted, |name, topic, index, at| {
+        let Some(&log) = logs.get(&(topic.to_owned(), index)) else { return false };
+        match log {
+            _ if is_complete => {}
+            Some(copy) if at.offset <= copy.end => {}
+            // A standby that has been live may have an offset from beyond the end.
+            Some(copy) if copy.end > 0 || present.get(name).is_some_and(|group| group.get(topic, index).is_some()) => {
+                (at.offset, at.leader_epoch) = (copy.end, -1)
+            }
+            _ => return false,
+        }
+        if !is_complete {
+            at.finished.cut_at(log.map_or(0, |copy| copy.end));
+        }
+        // Java's consumer waits for a leader with at least this epoch. One that the target has not reached is of another log.
+        let leader = copies.get(topic).and_then(|copy| copy.leaders.get(index as usize));
+        if leader.is_none_or(|(_, epoch)| at.leader_epoch >= *epoch) {
+            at.leader_epoch = -1;
+        }
+        present.get(name).and_then(|group| group.get(topic, index)).is_none_or(|stored| !at.is_stored_as(stored))
+    });
+    for (name, group) in &wanted {
+        match groups::write_one(target, name, group) {
+            Err(error) if error.is_retriable() => return Err(error).on_target(),
+            result => results.push(result),
+        }
+    }
+    let mut refused = Vec::new();
+    for result in results {
+        match result.on_target() {
+            Err(Trouble::Final(failure)) => refused.extend(failure.sentence().map(str::to_owned)),
+            other => other?,
+        }
+    }
+    Ok(refused)
 }
 
 /// Removes these offsets of a group; a share group loses all that it has in their topics.

@@ -21,6 +21,7 @@
 //! | `lockout` | whether the ACL fence would shut out the command too |
 //! | `verify` | comparing the records of both clusters |
 //! | `abandonment` | `--cancel` and `--source-lost` |
+//! | `standby/` | a migration that never ends, and can turn around |
 //! | `trouble` | which errors are waited out |
 
 mod abandonment;
@@ -40,6 +41,7 @@ mod progress;
 mod protection;
 mod registry;
 mod rule_sync;
+pub mod standby;
 mod survey;
 mod track;
 mod trouble;
@@ -67,6 +69,7 @@ use crate::selection::Selection;
 
 /// What a migration is asked for. `coreline migrate --help` explains each field under the same name.
 #[allow(missing_docs)]
+#[derive(Default)]
 pub struct Options {
     pub dry_run: bool,
     pub once: bool,
@@ -129,7 +132,7 @@ fn carry_out(args: &Options, selection: Selection, from: Settings, mut target: C
         return abandonment::run(args, &selection, &from, &mut target, registry, out);
     }
     let source = Cluster::connect(from.clone()).on_source()?;
-    let mut clusters = Clusters { source, target, selection, from };
+    let mut clusters = Clusters { source, target, selection, from, is_standby: false };
     let is_reading = args.verify && !args.once && !args.cutover;
     plan::check_rights(args, &mut clusters, is_reading)?;
     let survey = clusters.survey()?;
@@ -153,7 +156,7 @@ fn carry_out(args: &Options, selection: Selection, from: Settings, mut target: C
     if args.dry_run {
         return Ok(());
     }
-    let mut migration = Migration::begin(args, clusters, survey, had_imports)?;
+    let mut migration = Migration::begin(args, clusters, survey, had_imports, None)?;
     migration.registry = registry;
     if args.cutover {
         return cutover::run(migration, out);

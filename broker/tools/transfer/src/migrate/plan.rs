@@ -152,6 +152,30 @@ pub(super) fn check_and_show(
     begin(&mut clusters.target, Begin { run: None, source: survey.label.clone(), producers, topics, validate_only: true }).map(drop)
 }
 
+/// The checks before a cluster becomes a standby. Returns the warnings.
+pub(super) fn check_standby(args: &Options, clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec<String>> {
+    // The target may have any of the source's topics, or others under their names.
+    let copied = Vec::from_iter(survey.source.topics.iter().filter(|topic| !topic.internal).cloned());
+    let survey = Survey { copied, ..survey.clone() };
+    check_capacity(clusters, &survey)?;
+    let mut plan = Plan::default();
+    let mut sizes =
+        [checks::sizes_if_told(&mut clusters.source).on_source()?.unwrap_or_default(), checks::sizes(&mut clusters.target).on_target()?];
+    plan.add_topics(args, clusters, &survey, &mut sizes)?;
+    if let Some(why) = plan.tier_refusals.pop() {
+        return Err(crate::refusal(why).into());
+    }
+    checks::space(&sizes[1], plan.needed_bytes, 0)?;
+    plan.warnings.extend(other_cluster_id(&survey, "a switch"));
+    Ok(plan.warnings.iter().map(|warning| format!("warning: {warning}")).collect())
+}
+
+fn other_cluster_id(survey: &Survey, moment: &str) -> Option<String> {
+    let id = survey.source.cluster_id.as_ref().filter(|id| Some(*id) != survey.target.cluster_id.as_ref())?;
+    let advice = format!("a target that is first started with `coreline serve --cluster-id={id}` spares that");
+    Some(format!("the cluster ids differ, so clients must restart at {moment}; {advice}"))
+}
+
 fn check_capacity(clusters: &mut Clusters, survey: &Survey) -> Outcome<()> {
     let memo = Memo { from: clusters.from.brokers.clone(), has_doubts: Some(false), copied_ms: Some(now_ms()), ..Memo::default() };
     let text_bytes = survey.label.len() + memo.note().len();
@@ -216,10 +240,7 @@ impl Plan {
             let names = some_of(&Vec::from_iter(survey.opened.iter().map(|topic| &topic.name)));
             self.warnings.push(format!("left out, because the target serves them already with the same topic id: {names}"));
         }
-        if let Some(id) = survey.source.cluster_id.as_ref().filter(|id| Some(*id) != survey.target.cluster_id.as_ref()) {
-            let advice = format!("a target that is first started with `coreline serve --cluster-id={id}` spares that");
-            self.warnings.push(format!("the cluster ids differ, so clients must restart at the cutover; {advice}"));
-        }
+        self.warnings.extend(other_cluster_id(survey, "the cutover"));
         let nodes = survey.target.brokers.len();
         if args.replicas.is_none() && survey.copied.iter().any(|topic| replicas(topic) > nodes) {
             let nodes = count(nodes, "running node");

@@ -22,6 +22,8 @@ pub(super) struct Progress {
     pub(super) copied_ms: i64,
     /// Every topic that is to be copied has its tracks.
     pub(super) has_all_topics: bool,
+    /// When the source last listed its topics.
+    pub(super) surveyed_ms: i64,
     /// The first thing that the operator must mend.
     pub(super) obstacle: Option<String>,
     setback: Option<Setback>,
@@ -47,7 +49,9 @@ impl Progress {
     /// Brings [`Progress::copied_ms`] up to date, and judges.
     pub(super) fn look(&mut self, tracks: &BTreeMap<Partition, Track>, now_ms: i64) -> Pulse {
         let wanted = || tracks.iter().filter(|(_, track)| !track.is_gone);
-        let caught_up_ms = wanted().map(|(_, track)| track.caught_up_ms).min().filter(|_| self.has_all_topics);
+        let caught_up_ms = wanted().map(|(_, track)| track.caught_up_ms).min();
+        // A standby's source may have no topic.
+        let caught_up_ms = caught_up_ms.or(Some(self.surveyed_ms).filter(|_| tracks.is_empty())).filter(|_| self.has_all_topics);
         self.copied_ms = self.copied_ms.max(caught_up_ms.unwrap_or(0));
         let offsets = wanted().filter_map(|(_, track)| track.copy).fold(0_i64, |sum, copy| sum.saturating_add(copy.end));
         let has_moved = offsets > self.offsets;

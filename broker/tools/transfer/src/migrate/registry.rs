@@ -1,27 +1,41 @@
-//! `--from-registry`: the source's schema registry, followed like its topics.
+//! The source's schema registry, followed like its topics: that of `--from-registry`, or for a standby the source's own.
 //!
 //! Hard deletes are not followed, because copied records may still carry those ids.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coreline_client::schemas::SchemaError;
+use coreline_client::schemas::{SchemaError, references_first};
 use coreline_client::{Cluster, Stop};
 use coreline_http::Registry;
-use coreline_registry::{Code, Mode};
+use coreline_registry::{Code, Mode, Status, Version};
 use coreline_reports::pattern::Pattern;
 use coreline_reports::schema::contents::Contents;
 use coreline_text::visible::harmless;
 
 use super::Options;
+use super::survey::Clusters;
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::schemas::copy::RegistryCopy;
+use crate::schemas::plan::version_name;
 use crate::schemas::{NO_REGISTRY, rest_source};
 
 const SKIP: &str = "--skip-schema";
 
+/// A source's own registry is read after this time even if it has no new schema, for its deletions and settings.
+const READ_EVERY: Duration = Duration::from_secs(10);
+
+enum Origin {
+    Rest(Arc<Registry>),
+    /// With its status at the last read, and the time of that.
+    Cluster(Box<Cluster>, Option<(Status, Instant)>),
+}
+
 pub(super) struct Follower {
-    registry: Arc<Registry>,
+    origin: Origin,
+    /// The versions that the source lacks are deleted, as a standby has to.
+    is_exact: bool,
     skips: Vec<Pattern>,
     stop: Stop,
     /// What the source had at the last round.
@@ -51,15 +65,22 @@ impl Follower {
         if !has_schemas {
             return Err(Trouble::failed(NO_REGISTRY));
         }
-        Ok(Some(Follower {
-            registry: Arc::clone(registry),
-            skips: Pattern::parse_all(&args.skip_schema, false)?,
-            stop: stop.clone(),
-            source: Contents::default(),
-            is_written: false,
-            is_whole: true,
-            due: Instant::now(),
-        }))
+        Ok(Some(Follower::of(Origin::Rest(Arc::clone(registry)), Pattern::parse_all(&args.skip_schema, false)?, stop)))
+    }
+
+    /// `None` if the source has no registry.
+    pub(super) fn for_standby(args: &Options, clusters: &mut Clusters) -> Outcome<Option<Follower>> {
+        let origin = match &args.from_registry {
+            Some(registry) => Origin::Rest(Arc::clone(registry)),
+            None if clusters.source.has_schemas().on_source()? => Origin::Cluster(Box::new(clusters.source.sibling()), None),
+            None => return Ok(None),
+        };
+        Ok(Some(Follower { is_exact: true, ..Follower::of(origin, Vec::new(), &clusters.from.stop) }))
+    }
+
+    fn of(origin: Origin, skips: Vec<Pattern>, stop: &Stop) -> Follower {
+        let (stop, source, due) = (stop.clone(), Contents::default(), Instant::now());
+        Follower { origin, is_exact: false, skips, stop, source, is_written: false, is_whole: true, due }
     }
 
     /// Changes nothing. A command that is meant to end fails here if it would fail after all its work.
@@ -72,7 +93,9 @@ impl Follower {
             copy.remarks(SKIP).iter().for_each(|remark| note!("{remark}"));
         }
         let (has, lacks) = (self.source.versions.len(), copy.plan.versions.len());
-        note!("the registry at {} has {has} versions, of which the target lacks {lacks}", self.registry);
+        if let Origin::Rest(registry) = &self.origin {
+            note!("the registry at {registry} has {has} versions, of which the target lacks {lacks}");
+        }
         if is_refused { Err(Trouble::failed("nothing was changed")) } else { Ok(()) }
     }
 
@@ -91,6 +114,10 @@ impl Follower {
         }
         self.source = source;
         self.is_written = false;
+        // A registry without any schema is that of a source that was founded anew, or has nothing to be like.
+        if self.is_exact && !self.source.versions.is_empty() {
+            remove_surplus(target, &self.source).map_err(of_target)?;
+        }
         let mut copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
         copy.write(target).map_err(of_target)?;
         self.is_written = true;
@@ -100,8 +127,12 @@ impl Follower {
 
     /// Lets the target register schemas, with ids far above the source's.
     pub(super) fn end(&self, target: &mut Cluster) -> Outcome<()> {
+        self.end_with(target, Mode::ReadWrite)
+    }
+
+    pub(super) fn end_with(&self, target: &mut Cluster, mode: Mode) -> Outcome<()> {
         let copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
-        copy.end(target, Mode::ReadWrite).map(drop).map_err(of_target)
+        copy.end(target, mode).map(drop).map_err(of_target)
     }
 
     /// For a migration that has no topics left to copy, or whose source is lost. The registry of a lost cluster may still answer.
@@ -134,14 +165,49 @@ impl Follower {
         if differences.is_empty() { Ok(()) } else { Err(Trouble::failed("the target's schema registry lacks part of the source's")) }
     }
 
-    fn read(&self, afresh: bool) -> Outcome<Contents> {
-        let known = if afresh { &[][..] } else { &self.source.versions };
-        rest_source::read(&self.registry, known, &self.stop)
-            .map_err(|error| if error.is_passing() { Trouble::Passing(error.message) } else { Trouble::failed(error.message) })
+    fn read(&mut self, afresh: bool) -> Outcome<Contents> {
+        let (cluster, last) = match &mut self.origin {
+            Origin::Cluster(cluster, last) => (cluster, last),
+            Origin::Rest(registry) => {
+                let known = if afresh { &[][..] } else { &self.source.versions };
+                let read = rest_source::read(registry, known, &self.stop);
+                return read
+                    .map_err(|error| if error.is_passing() { Trouble::Passing(error.message) } else { Trouble::failed(error.message) });
+            }
+        };
+        let of_source = |error: SchemaError| Trouble::Passing(format!("source: cannot read the schemas: {error}"));
+        let status = cluster.schemas().status().map_err(of_source)?;
+        if !afresh && last.as_ref().is_some_and(|(known, at)| *known == status && at.elapsed() < READ_EVERY) {
+            return Ok(self.source.clone());
+        }
+        let contents = Contents::of(cluster.schemas().dump().map_err(of_source)?);
+        *last = Some((status, Instant::now()));
+        Ok(contents)
     }
 }
 
-fn of_target(error: SchemaError) -> Trouble {
+/// Soft-deletes the versions that the source lacks, since records may carry their ids. One whose number the source has given to another
+/// schema has to go for good.
+fn remove_surplus(target: &mut Cluster, source: &Contents) -> Result<(), SchemaError> {
+    let ids = BTreeMap::from_iter(source.versions.iter().map(|version| (version.key(), version.id)));
+    let dump = target.schemas().dump()?;
+    let surplus =
+        dump.versions.into_iter().filter(|version| dump.status.mode == Mode::Import && ids.get(&version.key()) != Some(&version.id));
+    for version in references_first(surplus.collect()).iter().rev() {
+        let number = Version::Number(version.version);
+        if !version.is_deleted {
+            target.schemas().delete_version(&version.subject, number, false)?;
+        }
+        if ids.contains_key(&version.key()) {
+            let (name, id) = (version_name(&version.subject, version.version), version.id);
+            note!("{}", harmless(&format!("{name} is another schema on the source; here it was id {id}: {}", version.schema.text)));
+            target.schemas().delete_version(&version.subject, number, true)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn of_target(error: SchemaError) -> Trouble {
     match error {
         SchemaError::Client(error) => Trouble::of(error, |why| format!("target: {why}")),
         SchemaError::Refused(refusal) if refusal.code == Code::Unavailable => Trouble::Passing(format!("target: {refusal}")),

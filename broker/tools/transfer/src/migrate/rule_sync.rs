@@ -91,7 +91,7 @@ impl Wave<'_> {
         Ok(outlook)
     }
 
-    fn source_rules(self, source: &mut Cluster, unlisted: &mut Vec<Kind>, warnings: &mut Vec<String>) -> Outcome<Rules> {
+    pub(super) fn source_rules(self, source: &mut Cluster, unlisted: &mut Vec<Kind>, warnings: &mut Vec<String>) -> Outcome<Rules> {
         let mut found = Rules::default();
         if !self.args.without_acls {
             found.acls = match rules::acls(source) {

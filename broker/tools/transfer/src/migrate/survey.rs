@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::metadata::{Metadata, Topic};
-use coreline_client::{Cluster, Partition, Settings, named};
+use coreline_client::{ClientError, Cluster, Partition, Settings, named};
+use coreline_reports::now_ms;
 use coreline_wire::ErrorCode;
-use coreline_wire::message::import::ClosedTopic;
+use coreline_wire::message::import::{ClosedTopic, Control, Purpose};
+use coreline_wire::message::standby;
 
 use super::ledger::Ledger;
+use super::memo::Memo;
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::selection::Selection;
 use crate::topics::{self, id_of};
@@ -16,10 +19,10 @@ use crate::topics::{self, id_of};
 pub(super) const LABEL: &str = "migration from cluster ";
 
 /// Kafka keeps the state of tiered storage here, and does not mark it as internal.
-const TIERING_TOPIC: &str = "__remote_log_metadata";
+pub(super) const TIERING_TOPIC: &str = "__remote_log_metadata";
 
 /// A copy's leader epochs begin a thousand above those of its source. Elections hardly make up for half of that.
-const LATER_EPOCHS: i32 = 500;
+pub(super) const LATER_EPOCHS: i32 = 500;
 
 /// The connections of the command's main thread.
 pub(super) struct Clusters {
@@ -28,18 +31,27 @@ pub(super) struct Clusters {
     pub(super) selection: Selection,
     /// The source's settings.
     pub(super) from: Settings,
+    /// The target is a standby, or is to become one.
+    pub(super) is_standby: bool,
 }
 
 impl Clusters {
     pub(super) fn survey(&mut self) -> Outcome<Survey> {
-        let source = topics::all(&mut self.source).on_source()?;
+        let (at_ms, mut source) = (now_ms(), topics::all(&mut self.source).on_source()?);
+        let (locked, site) = if self.is_standby { site(&mut self.source).on_source()? } else { Default::default() };
+        // A topic that the source is still filling has no leader epochs or offsets to go by.
+        if !locked.iter().any(|topic| topic.name == standby::TOPIC) {
+            source
+                .topics
+                .retain(|topic| !locked.iter().any(|one| one.id == id_of(topic) && !matches!(one.state.purpose, Purpose::ShrinkTo(_))));
+        }
         let target = topics::all(&mut self.target).on_target()?;
         // The cluster ids are meant to be equal. A bootstrap name that is moved too early also ends here.
         if let Some(both) = source.brokers.iter().find(|a| target.brokers.iter().any(|b| (&a.host, a.port) == (&b.host, b.port))) {
             return Err(Trouble::failed(format!("--from and --brokers lead to the same broker, {}:{}", both.host, both.port)));
         }
         let closed = topics::closed(&mut self.target).on_target()?;
-        Survey::new(source, target, closed, &self.selection)
+        Ok(Survey { at_ms, site, ..Survey::new(source, target, closed, &self.selection, self.is_standby)? })
     }
 
     /// Fails after Ctrl-C.
@@ -54,6 +66,10 @@ pub(super) struct Survey {
     pub(super) source: Metadata,
     pub(super) target: Metadata,
     pub(super) label: String,
+    /// When the source was asked.
+    pub(super) at_ms: i64,
+    /// For a standby; see [`site`].
+    pub(super) site: Option<i64>,
     /// The source's topics that are copied, or will be.
     pub(super) copied: Vec<Topic>,
     /// Those whose cutover is done.
@@ -70,8 +86,8 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    fn new(source: Metadata, target: Metadata, closed: Vec<ClosedTopic>, selection: &Selection) -> Outcome<Survey> {
-        let mut survey = Survey { label: label(&source), ..Survey::default() };
+    fn new(source: Metadata, target: Metadata, closed: Vec<ClosedTopic>, selection: &Selection, is_standby: bool) -> Outcome<Survey> {
+        let mut survey = Survey { label: label(&source, is_standby), ..Survey::default() };
         survey.ledger = Ledger::new(&survey.label, &target, &closed);
         let marks = survey.ledger.stored()?.unwrap_or_default();
         let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
@@ -95,7 +111,12 @@ impl Survey {
                 }
                 (Some(copy), _) if copy.id != id_of(topic) => {
                     survey.gone.insert(name.clone());
-                    format!("the source has deleted and created it again; {}", start_over(name))
+                    match is_standby {
+                        true => format!(
+                            "the standby has another topic of this name; if it was undeleted there, delete it: `coreline topic delete {name}`"
+                        ),
+                        false => format!("the source has deleted and created it again; {}", start_over(name)),
+                    }
                 }
                 (None, Some(own)) if own.id != topic.id => {
                     format!("the target serves a topic of this name, which may be in use; add --exclude {name}")
@@ -115,11 +136,16 @@ impl Survey {
             };
             survey.refused.insert(name.clone(), format!("topic '{name}' is not copied: {why}"));
         }
-        closed.retain(|name, copy| copy.state.source == survey.label && selection.has(name));
+        closed.retain(|name, copy| copy.state.source == survey.label && selection.has(name) && name != standby::TOPIC);
         // A listing also omits what the user may no longer see, so the copy stays.
         for name in closed.keys().filter(|name| source.topics.binary_search_by(|topic| topic.name.cmp(name)).is_err()) {
-            let why =
-                format!("the source no longer lists topic '{name}'; if it was deleted, run this command with --cancel --topic {name}");
+            let why = match is_standby {
+                true if Memo::of(&closed[name]).is_undeleted => continue,
+                true => format!("the source no longer lists topic '{name}', and does not say that it is deleted; check the user's rights"),
+                false => {
+                    format!("the source no longer lists topic '{name}'; if it was deleted, run this command with --cancel --topic {name}")
+                }
+            };
             survey.refused.insert(name.clone(), why);
             survey.gone.insert(name.clone());
         }
@@ -168,8 +194,14 @@ pub(super) fn out_of_sync(metadata: &Metadata, is_wanted: impl Fn(&str) -> bool)
     })
 }
 
-pub(super) fn label(source: &Metadata) -> String {
-    format!("{LABEL}{}", source.cluster_id.as_deref().unwrap_or_default())
+pub(super) fn label(source: &Metadata, is_standby: bool) -> String {
+    format!("{}{}", if is_standby { standby::SOURCE } else { LABEL }, source.cluster_id.as_deref().unwrap_or_default())
+}
+
+/// The closed topics of a Coreline and the first of its producer ids, by which it differs from every other one with its cluster id.
+pub(super) fn site(cluster: &mut Cluster) -> Result<(Vec<ClosedTopic>, Option<i64>), ClientError> {
+    let imports = if cluster.can_import()? { cluster.import_control(&Control::List)? } else { Default::default() };
+    Ok((imports.topics, imports.first_producer_id))
 }
 
 /// The advice for a copy that cannot go on.

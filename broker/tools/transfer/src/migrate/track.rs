@@ -22,7 +22,7 @@ pub(super) struct Track {
     pub(super) copy: Option<LogState>,
     /// The source's leader epoch in which the copy is known to be a prefix of its log.
     pub(super) checked_in: Option<i32>,
-    /// Where an empty copy begins.
+    /// Where an empty copy begins, or one that has skipped deleted records goes on.
     pub(super) first_offset: i64,
     /// The copy has all that the source had at this time; 0 if this command has not seen that yet.
     pub(super) caught_up_ms: i64,
@@ -34,6 +34,8 @@ pub(super) struct Track {
     pub(super) lacks_marker_of: Option<i64>,
     /// When it last got batches. Those that have waited longest come first in a fetch. A time in the future puts it last.
     pub(super) served_ms: i64,
+    /// Records that the source deletes before they are copied are skipped, as a standby has to.
+    pub(super) skips_deleted: bool,
     /// The source no longer has its topic.
     pub(super) is_gone: bool,
     /// Why the copy cannot go on.
@@ -60,7 +62,7 @@ impl Track {
     /// Where to fetch; `None` while something else comes first.
     pub(super) fn position(&self) -> Option<i64> {
         let copy = self.copy.filter(|_| self.stopped.is_none() && self.checked_in == Some(self.leader_epoch))?;
-        Some(if copy.end == 0 { self.first_offset } else { copy.end })
+        Some(if copy.end == 0 || self.skips_deleted { self.first_offset.max(copy.end) } else { copy.end })
     }
 
     /// Takes the answer to a fetch that was sent at `asked_ms`.
@@ -134,6 +136,9 @@ impl Track {
     pub(super) fn located(&mut self, offset: i64, start: i64, end: i64) {
         match self.copy.filter(|_| self.position() == Some(offset)) {
             Some(LogState { end: 0, .. }) => self.first_offset = start,
+            Some(copy) if self.skips_deleted && offset < start && copy.last_stable == copy.end => self.first_offset = start,
+            // The deleted records may have had the marker of a transaction that is open in the copy.
+            Some(copy) if self.skips_deleted && offset < start => self.lacks_marker_of = Some(copy.last_stable),
             Some(_) => self.stopped = lost_records(offset, start..end),
             None => {}
         }
@@ -202,6 +207,16 @@ mod tests {
             assert!(track.position().is_none() && track.stopped.unwrap().contains(word));
         }
         assert_eq!(track(10).fetched(&chunk(10, Some(9)), 1, 1), Step::Stop(truncated(10)));
+    }
+
+    #[test]
+    fn a_standby_skips_what_the_source_has_deleted_unless_a_marker_may_be_among_it() {
+        let mut track = Track { skips_deleted: true, ..track(10) };
+        track.located(10, 14, 20);
+        assert!(matches!(track.fetched(&chunk(14, Some(14)), 1, 1), Step::Append(Part { expected_end: Some(10), fill_to: 16, .. })));
+        track.copy = Some(LogState { end: 16, last_stable: 14, ..LogState::default() });
+        track.located(16, 18, 20);
+        assert_eq!((track.lacks_marker_of, track.stopped), (Some(14), None));
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(super) enum Trouble {
     #[error("{0}")]
     Passing(String),
     /// A later command has taken the topics over.
-    #[error("another `coreline migrate` has taken over, so this one ends")]
+    #[error("another command has taken over, so this one ends")]
     Replaced,
     #[error("{}", .0.sentence().unwrap_or_default())]
     Final(Failure),

@@ -23,8 +23,9 @@ use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::ErrorCode;
-use coreline_wire::record::Batches;
+use coreline_wire::record::{BatchHeader, Batches};
 
+use super::copier::first_batch;
 use super::survey::{Clusters, Survey};
 use super::trouble::{OnSide, Outcome, Trouble};
 use super::{Reporter, conclude};
@@ -215,15 +216,11 @@ fn await_copy(clusters: &mut Clusters, ends: &Offsets) -> Outcome<()> {
 }
 
 /// Whether the topic's retention allows for the target to have deleted this offset before the source does.
-fn may_have_expired(clusters: &mut Clusters, partition: &Partition, offset: i64, settings: &Settings) -> Outcome<bool> {
+pub(super) fn may_have_expired(clusters: &mut Clusters, partition: &Partition, offset: i64, settings: &Settings) -> Outcome<bool> {
     let limit = |name| settings.get(name).and_then(|value| value.parse::<i64>().ok()).filter(|value| *value >= 0);
-    let mut reader = Reader::new(partition, offset..offset + 1);
-    reader.fill(&mut clusters.source).on_source()?;
-    if reader.is_silent {
-        return Err(reader.silence("source"));
-    }
-    let is_old = |Batch { header, .. }: Batch| limit("retention.ms").is_some_and(|ms| now_ms().saturating_sub(header.max_timestamp) > ms);
-    Ok(reader.head.is_none_or(is_old) || limit("retention.bytes").is_some())
+    let batch = first_batch(None, &mut clusters.source, partition, offset).on_source()?.filter(|header| header.base_offset <= offset);
+    let is_old = |header: BatchHeader| limit("retention.ms").is_some_and(|ms| now_ms().saturating_sub(header.max_timestamp) > ms);
+    Ok(batch.is_none_or(is_old) || limit("retention.bytes").is_some())
 }
 
 /// The batches of one side in a range of offsets.

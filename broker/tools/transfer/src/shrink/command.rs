@@ -122,7 +122,7 @@ fn unfinished(cluster: &mut Cluster, name: &str) -> Result<Option<Pair>, ClientE
     Ok(closed.iter().find(|topic| topic.name == name).and_then(|topic| match topic.state.purpose {
         Purpose::ShrinkTo(successor) => Some((topic.clone(), by_id(successor)?)),
         Purpose::ShrinkFrom(old) => Some((by_id(old)?, topic.clone())),
-        Purpose::Import { .. } => None,
+        Purpose::Import { .. } | Purpose::Handover => None,
     }))
 }
 

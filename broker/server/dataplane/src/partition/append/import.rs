@@ -103,7 +103,9 @@ impl<'a, D: Disk> Filling<'a, D> {
             }
         }
         if part.fill_to > filling.end.get() {
-            let filler = retain::filler(part.fill_to - 1, filling.partition.log.latest_epoch().get().max(0));
+            // With an epoch from before a cut, it would count as void.
+            let lowest_epoch = filling.partition.last_cut().map_or(0, |cut| cut.last_epoch + 1);
+            let filler = retain::filler(part.fill_to - 1, filling.partition.log.latest_epoch().get().max(lowest_epoch));
             let filler = filling.validate(RawBatch::new(filler.into()))?;
             filling.append(filler, 0).await?;
         }

@@ -244,8 +244,10 @@ pub(super) fn append<D: Disk>(
             // Its transaction has no record here, and must be able to end.
             Some(Claim::Marker(marker)) if marker.moment().is_some() => return in_the_log(Stored::BEFORE, partition.log.log_end_offset()),
             _ if closed.is_deleted => return Err(refuse(ErrorCode::UnknownTopicOrPartition)),
-            // Every client tries again after this code.
-            _ => return Err(Produced::failed(ErrorCode::NotEnoughReplicas, Some(closed.reason(&partition.name())))),
+            _ => {
+                let (code, why) = closed.refusal(&partition.name());
+                return Err(Produced::failed(code, Some(why)));
+            }
         }
     }
     if partition.has_past() {

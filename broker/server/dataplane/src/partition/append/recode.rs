@@ -250,6 +250,7 @@ mod tests {
             throttled_leaders: none.clone(),
             throttled_followers: none,
             closed: None,
+            bounds: None,
             past: None,
             evicts_slow_followers: true,
             commit: None,

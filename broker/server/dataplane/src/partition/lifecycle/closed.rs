@@ -24,8 +24,10 @@ pub struct Closed {
     pub(in crate::partition) is_deleted: bool,
     /// Some replica may still have the log of a deleted topic with this id.
     pub(in crate::partition) is_reborn: bool,
-    /// What its settings say. The log itself is not cleaned for now.
+    /// What its settings say. Only a standby cleans the log meanwhile.
     pub(in crate::partition) is_compacted: bool,
+    /// It belongs to a standby, so it stays closed for long.
+    pub(in crate::partition) is_of_standby: bool,
 }
 
 impl Closed {
@@ -33,7 +35,15 @@ impl Closed {
         let topic = image.topic_by_any_name(name)?;
         if topic.is_deleted() {
             let purpose = Purpose::ShrinkTo(topic.id);
-            return Some(Closed { run: 0, purpose, is_hidden: true, is_deleted: true, is_reborn: false, is_compacted });
+            return Some(Closed {
+                run: 0,
+                purpose,
+                is_hidden: true,
+                is_deleted: true,
+                is_reborn: false,
+                is_compacted,
+                is_of_standby: false,
+            });
         }
         let (closure, is_reborn) = (image.closure(topic.id)?, image.imports.reborn.contains_key(&topic.id));
         Some(Closed {
@@ -43,18 +53,22 @@ impl Closed {
             is_deleted: false,
             is_reborn,
             is_compacted,
+            is_of_standby: coreline_metadata::standby::is_of_standby(closure),
         })
     }
 
     /// True for the target of a copy, false for its source.
     pub(in crate::partition) fn is_filling(self) -> bool {
-        !matches!(self.purpose, Purpose::ShrinkTo(_))
+        !matches!(self.purpose, Purpose::ShrinkTo(_) | Purpose::Handover)
     }
 
-    /// What a producer is told.
-    pub(in crate::partition) fn reason(self, topic: &str) -> String {
+    /// What a producer is told. Every client tries again after both codes. After the first it also asks for metadata, which send it away.
+    pub(in crate::partition) fn refusal(self, topic: &str) -> (ErrorCode, String) {
+        if self.is_of_standby {
+            return (ErrorCode::NotLeaderOrFollower, format!("topic '{topic}' takes no records, because this cluster is a standby"));
+        }
         let work = if matches!(self.purpose, Purpose::Import { .. }) { "imported" } else { "shrunk" };
-        format!("topic '{topic}' takes no records while it is being {work}")
+        (ErrorCode::NotEnoughReplicas, format!("topic '{topic}' takes no records while it is being {work}"))
     }
 
     /// Decides about an imported batch. Returns the producer id that it gets in the log.
@@ -66,6 +80,7 @@ impl Closed {
         }
         match self.purpose {
             Purpose::ShrinkTo(_) => Err(Refusal::new(ErrorCode::InvalidRequest, "a topic that is being shrunk takes no batches")),
+            Purpose::Handover => Err(Refusal::new(NOT_YET, "the import of this topic has not begun")),
             Purpose::Import { retires_producers: true } if id >= 0 => Ok(id | RETIRED_PRODUCER),
             Purpose::Import { .. } if reserved_ids.contains(&id) && !planted!(ProducerIdsNotMoved) => {
                 let why = format!("the batch at offset {offset} has producer id {id}, which this cluster may give to another producer");

@@ -196,7 +196,7 @@ impl<D: Disk> Partition<D> {
         self.take_role();
     }
 
-    async fn change_log(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {
+    pub(in crate::partition) async fn change_log(&self, epoch: LeaderEpoch, mismatch: Mismatch) -> Result<(), RepairError> {
         let (own, high_watermark) = (self.log.position(), self.high_watermark.get());
         assert!(self.as_leader(|_| ()).is_none(), "partition {}: the log of a leader is cut after {mismatch:?}", self.id);
         let repair = Repair::of(&self.log, epoch, high_watermark, mismatch);
@@ -205,7 +205,9 @@ impl<D: Disk> Partition<D> {
             return Err(RepairError::AwaitsProof);
         }
         let loses_records = repair.loses_records(own, high_watermark);
-        if !loses_records && end.max(own.start) < own.end && !self.assigned.borrow().isr.contains(&self.broker) {
+        if self.void_from().is_some_and(|from| from <= end) {
+            tracing::debug!(%partition, %topic, log_end = %own.end, ?repair, "removing what a standby has cut");
+        } else if !loses_records && end.max(own.start) < own.end && !self.assigned.borrow().isr.contains(&self.broker) {
             // The stored high watermark lags, so a replica that returns cannot know what was committed.
             tracing::warn!(
                 %partition, %topic, from = %end, to = %own.end,

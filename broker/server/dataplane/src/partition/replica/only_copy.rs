@@ -77,8 +77,9 @@ impl<D: Disk> Partition<D> {
 
     /// The first of the records that an election may have passed over.
     fn passed_over_from(&self, mismatch: Mismatch, end: Offset) -> Option<Offset> {
-        // A log with a batch of a later leader has been compared with that leader's before.
-        let is_unclean = self.assigned.borrow().unclean_epoch > self.log.latest_epoch();
+        // A log with a batch of a later leader has been compared with that leader's before. The records of a cut are kept already.
+        let is_cut = self.void_from().is_some_and(|from| from <= end);
+        let is_unclean = self.assigned.borrow().unclean_epoch > self.log.latest_epoch() && !is_cut;
         if !is_unclean && !has_lone_records(&self.log) {
             return None;
         }

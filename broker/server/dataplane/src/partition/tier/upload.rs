@@ -100,6 +100,7 @@ impl<D: Disk> Partition<D> {
         let (log, from) = (&self.log, tier.entry.end);
         // Until the producers are loaded, the high watermark stands in for the last stable offset.
         let stable = if planted!(UnstableRecordsUploaded) { self.high_watermark.get() } else { self.last_stable_offset() };
+        let stable = stable.min(self.settled_end());
         let upper = if tier.rules.copy_lag.is_some() { stable.min(self.tiered.ripe_to.get()) } else { stable };
         if !tier.rules.copies || log.log_start_offset() > from || upper <= from {
             return None;

@@ -53,6 +53,9 @@ async fn deliver(shard: &Rc<Shard>, driver: &TransactionDriver, Delivery { id, m
     let confirm = |partitions| driver.send_event(Confirmed(Delivery { id: id.clone(), marker, partitions }));
     let (began_us, mut retry) = (monotonic_us(), RETRY);
     let mut logged_us = began_us;
+    if marker.committed {
+        shard.lifecycle.commit_pause.disturb();
+    }
     let began_ms = driver.inspect(|machine| machine.began_ms(&id));
     while driver.inspect(|machine| machine.waits_for(&id, marker)) && !is_deposed(shard, &id, marker) {
         // One image for both steps, or a topic that is deleted between them would get no marker.

@@ -1,0 +1,172 @@
+//! Switches, promotions after a loss, and rejoins, each with a known outcome.
+
+use std::fs;
+use std::path::Path;
+
+use coreline_testkit::{cli, dir};
+
+use super::Site;
+use crate::CORELINE;
+
+#[test]
+fn the_drill_of_the_manual_works_from_start_to_end() {
+    let page = include_str!("../../../docs/operate/standby.md");
+    let blocks = Vec::from_iter(page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0));
+    let [found, follow, watch, switch, take_over, rejoin, hand_back] = blocks[..] else { panic!("{blocks:?}") };
+    let (mut east, west) = (Site::start(1), Site::start(1));
+    let names = [
+        ("east:9092", east.address()),
+        ("west:9092", west.address()),
+        ("/var/lib/coreline", east.cluster.data_dir(0).display().to_string()),
+    ];
+    let run = |block: &str| {
+        let script = names.iter().fold(block.to_owned(), |script, (name, own)| script.replace(name, own));
+        let mut command = cli::command("bash", "unused:1", &["-euo", "pipefail", "-c", &script]);
+        command.env("PATH", format!("{}:{}", Path::new(CORELINE).parent().unwrap().display(), std::env::var("PATH").unwrap()));
+        cli::feed(&mut command, b"").ok()
+    };
+    east.ok("produce orders --create -v first");
+    assert!(run(found).contains("c3RhbmRieS1jbHVzdGVyMQ"));
+    assert_eq!(follow.trim(), "coreline standby follow --from east:9092 -b west:9092");
+    let following = west.follow(&east, "");
+    west.catch_up();
+    assert!(run(watch).contains("the copy is at most"));
+    assert_eq!(run(switch).matches("this cluster is the live site now").count(), 2);
+    east.ok("produce orders -v second");
+    west.says("consume orders -e", "second");
+    west.feed("standby promote --source-lost", "").fails(1, "the source is running and in sync");
+
+    drop(following);
+    east.ok("produce orders -v uncopied");
+    east.cluster.kill(&[0]);
+    assert!(run(take_over).contains("this cluster is the live site now"));
+    west.ok("produce orders -v third");
+    east.revive();
+    east.ok("produce orders -v stray");
+    let said = run(rejoin);
+    assert!(said.contains("move offsets 2 to 3 of topic 'orders' partition 0") && said.contains("has 2 records"), "{said}");
+    run(hand_back);
+    east.ok("standby promote --execute");
+    assert_eq!(east.ok("consume orders -e"), "first\nsecond\nthird\nuncopied\nstray\n");
+}
+
+#[test]
+fn a_transaction_after_the_recovery_point_is_absent_and_returns_whole_at_the_rejoin() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t plain -p 2");
+    east.feed("produce plain -p 0", "a\nb\n").ok();
+    let mut application = east.transactor("application", false);
+    let mut transfer = |name: &str, offset, meanwhile: &mut dyn FnMut()| {
+        application.write("t", 0, &format!("{name}0")).unwrap();
+        meanwhile();
+        application.write("t", 1, &format!("{name}1")).unwrap();
+        application.write_offset("plain", offset).unwrap();
+        application.end(true).unwrap();
+    };
+    transfer("early", 1, &mut || ());
+    let mut follow = None;
+    transfer("late", 2, &mut || {
+        follow = Some(west.follow(&east, "--recovery-point-interval 1h"));
+        west.catch_up();
+    });
+    east.ok("produce plain -p 0 -v c");
+    ["t -p 0", "t -p 1", "plain -p 0"].into_iter().for_each(|what| west.agrees_with(&east, &format!("consume {what} -e")));
+    west.says("consume t -p 1 -e", "late1");
+    west.fail_over().ok();
+    let all = |site: &Site| String::from_iter(["t -p 0", "t -p 1", "plain -p 0"].map(|what| site.ok(&format!("consume {what} -e"))));
+    assert_eq!(all(&west), "early0\nearly1\na\nb\nc\n");
+    assert_eq!(west.transactor("application", false).offset("plain"), Ok(1));
+
+    follow.unwrap().says("both clusters take writes");
+    east.rejoin(&west).ok();
+    assert_eq!((all(&east), east.lost_values()), (all(&west), vec!["late0".to_owned(), "late1".to_owned()]));
+    east.agrees_with(&west, "offsets get -g application");
+}
+
+#[test]
+fn a_replica_that_misses_the_rejoin_is_cut_when_it_returns_and_keeps_nothing_twice() {
+    let (mut east, west) = (Site::start(3), Site::start(1));
+    east.ok("topic create t -p 3");
+    let write = |site: &Site, value: &str| (0..3).for_each(|index| drop(site.ok(&format!("produce t -p {index} -v {value}"))));
+    write(&east, "common");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    west.fail_over().ok();
+    write(&east, "stray");
+    west.ok("produce t -p 0 -v new");
+    east.cluster.wait_until_whole();
+    east.cluster.kill(&[2]);
+    east.rejoin(&west).ok();
+    east.revive();
+    assert_eq!(east.lost_values(), ["stray"; 3]);
+    assert_eq!(fs::read_dir(east.cluster.data_dir(2).join("lost/tails")).ok().map_or(0, Iterator::count), 0);
+    east.ok("standby promote --execute");
+    for node in 0..3 {
+        east.cluster.stop(node);
+        for (index, expected) in ["common\nnew\n", "common\n", "common\n"].into_iter().enumerate() {
+            assert_eq!(east.ok(&format!("consume t -p {index} -e")), expected);
+        }
+        east.revive();
+    }
+    drop(follow);
+}
+
+#[test]
+fn a_rejoin_keeps_the_records_of_topics_that_cannot_go_on_and_cuts_nothing_that_it_cannot_keep() {
+    let (mut east, west) = (Site::start(1), Site::start(1));
+    let topics = ["dropped", "grown", "remade", "trimmed", "undeleted"];
+    topics.iter().for_each(|topic| drop(east.ok(&format!("produce {topic} --create -v {topic}"))));
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    west.fail_over().ok();
+    drop(follow);
+    west.ok("topic delete dropped remade");
+    west.ok("produce remade --create -v west");
+    for (site, value) in [(&east, "east"), (&west, "west")] {
+        site.ok("topic add-partitions grown --to 2");
+        site.ok(&format!("produce grown -p 1 -v {value}"));
+    }
+    east.ok("topic trim trimmed -o 1");
+    east.ok("produce undeleted -v last");
+    east.ok("topic delete undeleted");
+    east.ok("produce own --create -v own");
+
+    let arguments = east.cluster.arguments.clone();
+    let mut restart = |more: &[&str]| {
+        east.cluster.stop(0);
+        east.cluster.arguments = arguments.iter().cloned().chain(more.iter().map(|word| (*word).to_owned())).collect();
+        east.revive();
+        east.rejoin(&west)
+    };
+    restart(&["--set", "log.dir.lost.max.bytes=200"]).fails_with(1, &["raise log.dir.lost.max.bytes", "stays locked"]);
+    restart(&[]).ok();
+    let mut lost = east.lost_values();
+    lost.sort();
+    assert_eq!(lost, ["dropped", "east", "last", "own", "remade"]);
+    for what in ["grown -p 0", "grown -p 1", "remade", "trimmed", "undeleted"] {
+        assert_eq!(east.ok(&format!("consume {what} -e")), west.ok(&format!("consume {what} -e")), "{what}");
+    }
+    east.feed("topic describe own", "").fails(1, "own");
+}
+
+#[test]
+fn a_switch_aborts_open_transactions_and_runs_its_command_and_no_command_takes_the_wrong_site() {
+    let (east, west, home) = (Site::start(1), Site::start(1), dir());
+    east.ok("produce t --create -v first");
+    east.feed(&format!("standby follow --from {}", west.address()), "").fails(1, "this cluster has topics, such as 't'");
+    east.feed("standby promote --execute", "").fails(1, "this cluster is no standby");
+    let _follow = west.follow(&east, "");
+    west.catch_up();
+    east.rejoin(&west).fails(1, "the source is a standby itself");
+    let mut open = east.transactor("open", true);
+    open.write("t", 0, "uncommitted").unwrap();
+    assert!(west.ok("standby promote").contains("(1 open now)"));
+    east.ok("produce t -v second");
+    let moved = home.path().join("moved");
+    cli::run(CORELINE, west.address(), &["standby", "promote", "--execute", "--switch-command", &format!("touch {}", moved.display())], "")
+        .ok();
+    assert!(moved.exists() && open.end(true).is_err());
+    west.ok("produce t -v third");
+    assert_eq!(west.ok("consume t -e"), "first\nsecond\nthird\n");
+    east.says("consume t -e", "first\nsecond\nthird\n");
+}

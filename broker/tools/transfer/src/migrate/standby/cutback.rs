@@ -1,0 +1,155 @@
+//! `Cutback`: the end of one of a standby's logs that has to go. Its records reach `lost/tails/` before anything is cut.
+//!
+//! The command reads them as any client does, so also from the tier, and one node writes all files. So one command there sends them again.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use bytes::{Bytes, BytesMut};
+use coreline_client::batches::Position;
+use coreline_client::{ClientError, Cluster, Partition, named};
+use coreline_text::figures::count;
+use coreline_wire::message::import::{ClosedTopic, Control, Run};
+use coreline_wire::message::standby::{Cut, Request};
+use coreline_wire::record::{BatchHeader, Batches};
+use coreline_wire::{ErrorCode, TopicPartition};
+
+use super::{Tail, site};
+use crate::migrate::migration::TICK;
+use crate::migrate::trouble::{OnSide, Outcome};
+use crate::{pause, topics};
+
+/// A file ends with the batch that takes it beyond this size. So a command that is run again makes the same files.
+const FILE_BYTES: usize = 4 << 20;
+/// Most partitions that get a line of their own.
+const LINES_MAX: usize = 20;
+
+/// See the module documentation.
+#[derive(Clone, Debug)]
+pub(super) struct Cutback {
+    pub(super) partition: Partition,
+    pub(super) address: TopicPartition,
+    pub(super) cut: Cut,
+    /// The end of the log so far.
+    pub(super) end: i64,
+    /// By producer id, the first offsets of the transactions that began before the cut, and that the other site has aborted.
+    pub(super) aborted: BTreeMap<i64, i64>,
+}
+
+impl Cutback {
+    pub(super) fn tail(&self) -> Tail {
+        Tail { topic: self.partition.0.clone(), partition: self.partition.1, first_offset: self.cut.offset, last_offset: self.end - 1 }
+    }
+
+    fn is_kept(&self, header: &BatchHeader) -> bool {
+        let is_aborted = self.aborted.get(&header.producer_id).is_some_and(|first| header.base_offset >= *first);
+        header.record_count > 0 && (header.next_offset() > self.cut.offset || header.attributes.is_transactional() && is_aborted)
+    }
+
+    /// Returns the number of records.
+    fn keep(&self, standby: &mut Cluster, node: i32) -> Result<u64, ClientError> {
+        let from = self.aborted.values().copied().fold(self.cut.offset, i64::min);
+        let (mut file, mut records) = (BytesMut::new(), 0);
+        let mut reader = Reader::new(&self.partition, from, self.end);
+        loop {
+            let batch = reader.next(standby)?;
+            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| self.is_kept(header)) {
+                file.extend_from_slice(bytes);
+                records += if header.attributes.is_control() { 0 } else { header.record_count as u64 };
+            }
+            // Markers alone are no loss.
+            if (file.len() >= FILE_BYTES || batch.is_none() && !file.is_empty()) && records > 0 {
+                standby.keep_batches(node, self.address, file.split().freeze())?;
+            }
+            if batch.is_none() {
+                return Ok(records);
+            }
+        }
+    }
+}
+
+/// A sentence for each of the first few.
+pub(super) fn lines(all: &[Cutback]) -> Vec<String> {
+    let line = |one: &Cutback| format!("move offsets {} to {} of {} to lost/tails/", one.cut.offset, one.end - 1, named(&one.partition));
+    let more = (all.len() > LINES_MAX).then(|| format!("do the same in {}", count(all.len() - LINES_MAX, "further partition")));
+    all.iter().take(LINES_MAX).map(line).chain(more).collect()
+}
+
+/// Writes the records to `lost/tails/`, and says where they are if there are any.
+pub(super) fn keep(standby: &mut Cluster, all: &[Cutback]) -> Outcome<Option<String>> {
+    let brokers = topics::all(standby).on_target()?.brokers;
+    let Some(keeper) = brokers.first() else {
+        return Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target();
+    };
+    let records = all.iter().map(|one| one.keep(standby, keeper.id)).sum::<Result<u64, _>>().on_target()?;
+    let place = format!("lost/tails/ of node {} ({})", keeper.id, keeper.host);
+    Ok((records > 0).then(|| format!("{place} has {}, which `coreline log lost DATA_DIR` prints there", count(records as usize, "record"))))
+}
+
+/// Cuts the logs of one topic, and waits until their leaders have done so. False if the tier has such records, which cannot be cut.
+pub(super) fn cut(standby: &mut Cluster, run: Run, topic: &ClosedTopic, all: &[Cutback]) -> Outcome<bool> {
+    let own = Vec::from_iter(all.iter().filter(|one| one.address.topic == topic.id).map(|one| (one.address.partition, one.cut)));
+    if own.is_empty() {
+        return Ok(true);
+    }
+    match standby.import_control(&Control::Standby(Request::Cut { run, topic: topic.id, cuts: own.clone() })) {
+        Err(ClientError::Kafka { code: ErrorCode::PolicyViolation, .. }) => return Ok(false),
+        other => other.on_target()?,
+    };
+    let began = Instant::now();
+    loop {
+        let logs = site::logs(standby, run, std::slice::from_ref(topic)).on_target()?.concat();
+        match own.iter().find(|(index, cut)| logs[*index as usize].end > cut.offset) {
+            None => return Ok(true),
+            Some((index, _)) if began.elapsed() > standby.timeout() => {
+                let what = format!("the leader of {} has not cut its log", named(&(topic.name.clone(), *index)));
+                return Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), None, what)).on_target();
+            }
+            Some(_) => pause(TICK / 10),
+        }
+    }
+}
+
+/// The batches of a log in a range of offsets.
+pub(super) struct Reader<'a> {
+    partition: &'a Partition,
+    next: i64,
+    end: i64,
+    fetched: Batches,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(partition: &'a Partition, from: i64, end: i64) -> Reader<'a> {
+        Reader { partition, next: from, end, fetched: Batches::new(Bytes::new()) }
+    }
+
+    pub(super) fn next(&mut self, cluster: &mut Cluster) -> Result<Option<(BatchHeader, Bytes)>, ClientError> {
+        loop {
+            match self.fetched.next() {
+                Some(Ok((header, raw))) => return Ok((header.base_offset < self.end).then(|| (header, raw.bytes().clone()))),
+                _ if self.next >= self.end => return Ok(None),
+                _ => cluster.retry(|cluster| self.fetch(cluster))?,
+            }
+        }
+    }
+
+    fn fetch(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+        let chunk = cluster.read_batches(&[Position::new(self.partition.clone(), self.next)])?.pop();
+        let next = match &chunk {
+            Some(chunk) if chunk.error == ErrorCode::OffsetOutOfRange => {
+                topics::offsets(cluster, std::slice::from_ref(self.partition), coreline_client::offsets::EARLIEST, false)?[self.partition]
+            }
+            Some(chunk) => chunk.check().map(|()| chunk.next_offset)?,
+            None => self.next,
+        };
+        if next <= self.next {
+            return Err(ClientError::kafka(
+                ErrorCode::OffsetNotAvailable.code(),
+                None,
+                format!("{} at offset {}", named(self.partition), self.next),
+            ));
+        }
+        (self.next, self.fetched) = (next, Batches::new(chunk.map(|chunk| chunk.batches).unwrap_or_default()));
+        Ok(())
+    }
+}

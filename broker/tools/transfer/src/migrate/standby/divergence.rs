@@ -1,0 +1,110 @@
+//! Finds the offset at which a log of the old site parts from the live one, as a follower does with its leader (KIP-279).
+//!
+//! A promoted site writes in leader epochs far above those of its source, so an epoch belongs to one site. The last common batch is compared
+//! all the same: a partition that both sites have added begins with epoch 0 on both. What cannot be shown to be common counts as different.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use coreline_client::batches::Position;
+use coreline_client::{ClientError, Cluster, Partition, named};
+use coreline_wire::message::standby::Cut;
+use coreline_wire::{TopicId, TopicPartition};
+use uuid::Uuid;
+
+use super::cutback::Cutback;
+use crate::compaction::is_same;
+use crate::migrate::copier::first_batch;
+use crate::migrate::survey::{Clusters, LATER_EPOCHS};
+use crate::migrate::trouble::{OnSide, Outcome};
+use crate::topics::epoch_ends;
+
+/// A partition on the live site.
+pub(super) struct Live {
+    pub(super) offsets: Range<i64>,
+    pub(super) leader_epoch: i32,
+}
+
+/// How a log of the old site relates to the live one.
+pub(super) struct Divergence {
+    /// `None` if the live site has all its records.
+    pub(super) cutback: Option<Cutback>,
+    /// The live log can be copied behind what stays.
+    pub(super) can_go_on: bool,
+}
+
+/// `ours` are the offsets on the old site, which is the target. `live` is `None` if the source lacks the partition.
+pub(super) fn find(
+    clusters: &mut Clusters,
+    partition: &Partition,
+    id: TopicId,
+    ours: Range<i64>,
+    live: Option<Live>,
+) -> Outcome<Divergence> {
+    let last = if ours.is_empty() { None } else { first_batch(None, &mut clusters.target, partition, ours.end - 1).on_target()? };
+    let Some(last) = last else {
+        return Ok(Divergence { cutback: None, can_go_on: live.is_some_and(|live| ours.end <= live.offsets.end) });
+    };
+    let last_epoch = last.partition_leader_epoch.max(0);
+    let common_end = match &live {
+        Some(live) => common_end(clusters, partition, &ours, last_epoch, live)?,
+        None => None,
+    };
+    let from = common_end.unwrap_or(ours.start);
+    let address = TopicPartition { topic: id, partition: partition.1 };
+    let mut cutback =
+        Cutback { partition: partition.clone(), address, cut: Cut { offset: from, last_epoch }, end: ours.end, aborted: BTreeMap::new() };
+    let Some(live) = live.filter(|live| from <= live.offsets.end) else {
+        return Ok(Divergence { cutback: Some(cutback), can_go_on: false });
+    };
+    if from == ours.end {
+        return Ok(Divergence { cutback: None, can_go_on: true });
+    }
+    let next = Some(from.max(live.offsets.start)).filter(|next| *next < live.offsets.end);
+    let next = next.map(|next| first_batch(None, &mut clusters.source, partition, next)).transpose().on_source()?.flatten();
+    // A promotion puts its markers right behind what it has kept.
+    if next.is_some_and(|next| next.attributes.is_control()) && common_end.is_some() {
+        let position = Position { topic_id: Uuid::from_bytes(id.0), ..Position::new(partition.clone(), from) };
+        cutback.aborted = clusters.source.aborted_at(&position).on_source()?.into_iter().filter(|(_, first)| *first < from).collect();
+    }
+    // A replica tells the void batches from their successors by the epoch.
+    Ok(Divergence { cutback: Some(cutback), can_go_on: next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) > last_epoch })
+}
+
+/// The offset up to which both logs are the same; `None` if no batch is known to be in both.
+fn common_end(clusters: &mut Clusters, partition: &Partition, ours: &Range<i64>, last_epoch: i32, live: &Live) -> Outcome<Option<i64>> {
+    let mut asked = last_epoch.min(live.leader_epoch);
+    let end = loop {
+        let (common, their_end) = epoch_end(&mut clusters.source, partition, asked).on_source()?;
+        let (own, own_end) = match common {
+            ..0 => return Ok(None),
+            _ if common >= last_epoch => (last_epoch, ours.end),
+            _ => epoch_end(&mut clusters.target, partition, common).on_target()?,
+        };
+        if own < 0 || own >= common.min(asked) {
+            break own_end.min(their_end).min(ours.end).min(live.offsets.end);
+        }
+        asked = own;
+    };
+    if end <= ours.start.max(live.offsets.start) {
+        return Ok(None);
+    }
+    let Some(own) = first_batch(None, &mut clusters.target, partition, end - 1).on_target()? else { return Ok(None) };
+    let theirs = first_batch(None, &mut clusters.source, partition, end - 1).on_source()?;
+    let is_common = match theirs.filter(|theirs| theirs.base_offset < end && own.base_offset < end && own.record_count > 0) {
+        Some(theirs) => is_same(&theirs, &own),
+        // Compaction has removed it on one side. Then the epochs have to show that the live site has imported this partition.
+        None => live.leader_epoch.saturating_sub(asked) >= LATER_EPOCHS / 2,
+    };
+    Ok(is_common.then_some(end))
+}
+
+/// The largest epoch of a log that is not above this one, and its end.
+fn epoch_end(cluster: &mut Cluster, partition: &Partition, epoch: i32) -> Result<(i32, i64), ClientError> {
+    cluster.retry(|cluster| {
+        let partitions = std::slice::from_ref(partition);
+        let node = cluster.by_leader(partitions)?.into_keys().next().unwrap_or(-1);
+        let found = epoch_ends(cluster, node, partitions, |_| (epoch, -1))?.pop().map(|(_, found)| found).unwrap_or_default();
+        ClientError::check(found.error_code, None, || named(partition)).map(|()| (found.leader_epoch, found.end_offset))
+    })
+}

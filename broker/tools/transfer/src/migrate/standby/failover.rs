@@ -1,0 +1,231 @@
+//! `coreline standby promote --source-lost`: opens the standby so that every transaction is whole or absent.
+//!
+//! Each partition was copied at its own pace, so a commit after the recovery point may have reached only some of its partitions. A log is
+//! therefore cut at its first such commit, and what is open then is aborted. A log without one keeps all that was copied.
+
+use std::collections::BTreeMap;
+
+use coreline_client::metadata::Topics;
+use coreline_client::{Cluster, Settings};
+use coreline_health::health::copies::show_age;
+use coreline_registry::Mode;
+use coreline_reports::now_ms;
+use coreline_reports::schema::contents::Contents;
+use coreline_text::dates::show_time;
+use coreline_text::figures::count;
+use coreline_text::visible::harmless;
+use coreline_wire::TopicPartition;
+use coreline_wire::message::import::{ClosedTopic, Control, LogState, Part, Purpose, Run};
+use coreline_wire::message::standby::{Cut, Request};
+use coreline_wire::record::control::EndTransactionMarker;
+
+use super::cutback::{self, Cutback, Reader};
+use super::point::Point;
+use super::{Options, Report, Step, site};
+use crate::import::{self, Ending, Importer};
+use crate::migrate::memo::{self, Memo};
+use crate::migrate::trouble::{OnSide, Outcome, Trouble};
+use crate::migrate::{cutover, mirror, protection, registry, survey};
+use crate::planted::Fault;
+use crate::schemas::copy::RegistryCopy;
+use crate::{checks, groups, some_of};
+
+/// The standby as it is, and what its promotion does.
+struct Plan {
+    copies: Vec<ClosedTopic>,
+    point: Option<Point>,
+    cutbacks: Vec<Cutback>,
+    warnings: Vec<String>,
+}
+
+pub(super) fn run(args: &Options, from: &Settings, mut target: Cluster, own: &ClosedTopic) -> Outcome<Report> {
+    let (target, memo) = (&mut target, Memo::of(own));
+    checks::rights(target, "the target", checks::TO_WRITE, None)?;
+    check_lost(from, own)?;
+    let guarded = memo.has_rights.then(Vec::new);
+    if let Some(why) = protection::exposure(&args.copy, guarded, target, &[])? {
+        return Err(Trouble::failed(why));
+    }
+    if args.copy.dry_run {
+        let plan = Plan::make(target, own)?;
+        return Ok(Report {
+            status: "would be promoted",
+            tails: plan.cutbacks.iter().map(Cutback::tail).collect(),
+            steps: plan.lines(&memo),
+        });
+    }
+    let own = site::seize(target, Some(Step::Failover))?;
+    let (run, plan) = (own.state.run, Plan::make(target, &own)?);
+    plan.lines(&memo).iter().for_each(|line| note!("{}", harmless(line)));
+    let kept = cutback::keep(target, &plan.cutbacks)?;
+    for copy in &plan.copies {
+        if !cutback::cut(target, run, copy, &plan.cutbacks)? {
+            note!(
+                "warning: topic '{}' is not cut, because its tier has those records; its last transactions may be in part",
+                harmless(&copy.name)
+            );
+        }
+    }
+    // The cuts have raised leader epochs.
+    let copies = site::copies(target).on_target()?;
+    let logs = abort_open_transactions(target, run, &copies)?;
+    let groups = match plan.point {
+        Some(point) => point.groups,
+        None => groups::stored(target, |_| true).on_target()?,
+    };
+    let copies = BTreeMap::from_iter(copies.into_iter().filter(is_copied).map(|copy| (copy.name.clone(), copy)));
+    for why in mirror::set_groups(target, groups, &copies, &logs, false)? {
+        note!("warning: a group keeps the older offsets that it has here: {}", harmless(&why));
+    }
+    open(target, run, Mode::ReadWrite)?;
+    cutover::switch(&args.copy)?;
+    let next = "when the old site is back, run `coreline standby rejoin` there; it may take writes until then";
+    let steps = [format!("this cluster is the live site now, with {}", count(plan.copies.len(), "topic"))]
+        .into_iter()
+        .chain(kept)
+        .chain([next.into()]);
+    Ok(Report { status: "promoted", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps: steps.collect() })
+}
+
+/// Ends the standby. Its registry gets this mode, and ids far above the source's.
+pub(super) fn open(standby: &mut Cluster, run: Run, mode: Mode) -> Outcome<()> {
+    if standby.has_schemas().on_target()? {
+        let copy = RegistryCopy::prepare(standby, &Contents::default(), &[]).map_err(registry::of_target)?;
+        copy.end(standby, mode).map_err(registry::of_target)?;
+    }
+    standby.import_control(&Control::Standby(Request::Open { run })).on_target().map(drop)
+}
+
+/// Fails if a switch without a loss is possible.
+fn check_lost(from: &Settings, own: &ClosedTopic) -> Outcome<()> {
+    let look = |mut source: Cluster| {
+        source.set_timeout(source.timeout().min(std::time::Duration::from_secs(5)));
+        source.briefly(|source| Ok((source.metadata(Topics::All)?, survey::site(source)?.1, site::own_topic(source)?)))
+    };
+    match site::connect(from).and_then(look).on_source() {
+        Ok((metadata, site, theirs)) => {
+            let is_source =
+                own.state.source == survey::label(&metadata, true) && site::role(own).site.is_none_or(|known| Some(known) == site);
+            let is_whole = survey::out_of_sync(&metadata, |_| true).is_none();
+            // After a promotion that has ended early, the operator may want either site.
+            if is_source && is_whole && theirs.is_none() && site::role(own).step != Some(Step::Failover) {
+                return Err(
+                    crate::refusal("the source is running and in sync; promote without --source-lost, which loses nothing".into()).into()
+                );
+            }
+            Ok(())
+        }
+        // A refused login is no lost source.
+        Err(trouble @ Trouble::Final(_)) => Err(trouble),
+        Err(_) if Memo::of(own).protection != memo::protection(from) => {
+            Err(crate::refusal("the source may be running: give it the TLS and login options that `standby follow` has".into()).into())
+        }
+        Err(trouble) => {
+            note!("{}", harmless(&trouble.to_string()));
+            Ok(())
+        }
+    }
+}
+
+impl Plan {
+    fn make(target: &mut Cluster, own: &ClosedTopic) -> Outcome<Plan> {
+        let copies = site::copies(target).on_target()?;
+        let logs = site::logs(target, own.state.run, &copies).on_target()?;
+        site::logs(target, own.state.run, std::slice::from_ref(own)).on_target()?;
+        let mut point = Point::read(target)?;
+        let ids = BTreeMap::from_iter(copies.iter().map(|copy| (copy.name.as_str(), copy.id)));
+        point.iter_mut().for_each(|point| point.keep_only(|name| ids.get(name).copied()));
+        let (mut cutbacks, mut short, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+        for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| is_copied(copy)) {
+            let Some(point) = point.as_ref().filter(|_| !Fault::PromotionCutsNothing.is_planted()) else { break };
+            for (index, log) in (0..).zip(logs) {
+                // A partition that is newer than the point has no commit from before it.
+                let whole_to = point.ends.get(&copy.name).and_then(|(_, ends)| ends.get(index as usize)).copied().unwrap_or(0);
+                short.extend((log.end < whole_to).then_some(&copy.name));
+                cutbacks.extend(first_commit(target, copy, index, log, whole_to)?);
+            }
+        }
+        if point.is_none() && copies.iter().any(is_copied) {
+            warnings.push("the first copy has not ended, so records are missing, and transactions may be here in part".to_owned());
+        }
+        short.dedup();
+        if !short.is_empty() {
+            warnings
+                .push(format!("these topics were being copied anew, so they lack records and parts of transactions: {}", some_of(&short)));
+        }
+        let doubted = Vec::from_iter(copies.iter().filter(|copy| Memo::of(copy).has_doubts == Some(true)).map(|copy| &copy.name));
+        if !doubted.is_empty() {
+            warnings.push(format!(
+                "these topics were copied across a gap and not compared, so deleted keys may have values: {}",
+                some_of(&doubted)
+            ));
+        }
+        Ok(Plan { copies, point, cutbacks, warnings })
+    }
+
+    fn lines(&self, memo: &Memo) -> Vec<String> {
+        let until = memo.copied_ms.filter(|ms| *ms > 0).map(|ms| format!(": it has all records that the source had at {}", show_time(ms)));
+        let mut lines = vec![format!("{}{}", show_age(memo.copied_ms, now_ms()), until.unwrap_or_default())];
+        if let Some(point) = &self.point {
+            let time = show_time(point.time_ms.max(memo.standby.as_ref().map_or(0, |role| role.point_ms)));
+            lines.push(format!("go back to the recovery point of {time} for transactions and group offsets"));
+        }
+        lines.extend(cutback::lines(&self.cutbacks));
+        lines.push(format!("abort the open transactions, and open {} to clients", count(self.copies.len(), "topic")));
+        lines.into_iter().chain(self.warnings.iter().map(|warning| format!("warning: {warning}"))).collect()
+    }
+}
+
+/// False for a topic that was undeleted here, or that a switch or a rejoin has only locked. It opens as it is.
+fn is_copied(topic: &ClosedTopic) -> bool {
+    !Memo::of(topic).is_undeleted && topic.state.purpose != Purpose::Handover
+}
+
+/// The end of a log from its first commit at or after this offset.
+fn first_commit(target: &mut Cluster, copy: &ClosedTopic, index: i32, log: LogState, from: i64) -> Outcome<Option<Cutback>> {
+    let partition = (copy.name.clone(), index);
+    let mut reader = Reader::new(&partition, from.max(log.start), log.end);
+    while let Some((header, bytes)) = reader.next(target).on_target()? {
+        if EndTransactionMarker::of_batch(&header, &bytes).is_some_and(|marker| marker.committed) {
+            let (address, cut) = (
+                TopicPartition { topic: copy.id, partition: index },
+                Cut { offset: header.base_offset, last_epoch: log.last_epoch.max(0) },
+            );
+            return Ok(Some(Cutback { partition, address, cut, end: log.end, aborted: BTreeMap::new() }));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the logs after that.
+fn abort_open_transactions(target: &mut Cluster, run: Run, copies: &[ClosedTopic]) -> Outcome<mirror::Logs> {
+    let (mut importer, mut all) = (Importer::new(run), mirror::Logs::new());
+    let logs = site::logs(target, run, copies).on_target()?;
+    // This cluster's own coordinators end the transactions of a topic that was only locked.
+    for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| copy.state.purpose != Purpose::Handover) {
+        for (index, mut log) in (0..).zip(logs) {
+            let partition = (copy.name.clone(), index);
+            if log.last_stable < log.end {
+                let open = target.retry(|target| target.open_transactions(std::slice::from_ref(&partition))).on_target()?;
+                // In an epoch that the old site never had, so that a rejoin finds these markers to be this site's own.
+                let last_epoch = log.last_epoch.max(copy.leaders[index as usize].1 - 1);
+                let batches = import::markers(LogState { last_epoch, ..log }, open.iter().map(Ending::abort), now_ms());
+                let part = Part {
+                    partition: TopicPartition { topic: copy.id, partition: index },
+                    expected_end: Some(log.end),
+                    batches,
+                    ..Part::default()
+                };
+                log = importer.append(target, vec![part]).on_target()?[0];
+            }
+            if log.last_stable < log.end {
+                return Err(Trouble::failed(format!(
+                    "{} still has an open transaction; run this again",
+                    coreline_client::named(&partition)
+                )));
+            }
+            all.insert(partition, Some(log));
+        }
+    }
+    Ok(all)
+}

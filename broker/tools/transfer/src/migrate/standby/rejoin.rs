@@ -1,0 +1,191 @@
+//! `coreline standby rejoin`: makes a cluster with a past the standby of the live site, and keeps what only it has in `lost/tails/`.
+//!
+//! A topic is cut back to what both sites have, and goes on from there. Where that cannot be, its copy is made anew.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use coreline_client::Settings;
+use coreline_client::metadata::Topic;
+use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_reports::now_ms;
+use coreline_text::figures::count;
+use coreline_text::visible::harmless;
+use coreline_wire::message::import::Control;
+use coreline_wire::message::standby::Claim;
+
+use super::cutback::{self, Cutback};
+use super::divergence::{self, Live};
+use super::point::Point;
+use super::{Options, Report, Step, site, switch, upkeep};
+use crate::migrate::plan;
+use crate::migrate::survey::{Clusters, Survey};
+use crate::migrate::trouble::{OnSide, Outcome, Trouble};
+use crate::migrate::verify::may_have_expired;
+use crate::topics::{self, id_of, offsets, partitions};
+use crate::{groups, settings, some_of};
+
+/// What becomes of the old site's topics.
+#[derive(Default)]
+struct Plan {
+    cutbacks: Vec<Cutback>,
+    /// The ends of the logs that go on, as in a point.
+    common: Point,
+    /// The topics that the live site has too, and that cannot go on.
+    anew: Vec<String>,
+    /// Those that it lacks.
+    removed: Vec<String>,
+    /// The compacted ones that are cut. Their cut records may have replaced some that the live site still has.
+    doubted: BTreeSet<String>,
+}
+
+pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Report> {
+    let (mut clusters, survey) = site::open(args, from, to)?;
+    if site::own_topic(&mut clusters.source).on_source()?.is_some() {
+        return Err(crate::refusal("the source is a standby itself: --from must name the live site".into()).into());
+    }
+    site::check_protection(args, &mut clusters)?;
+    let warnings = plan::check_standby(&args.copy, &mut clusters, &survey)?;
+    let first = format!("lock this cluster, abort its open transactions, and make it the standby of {}", from.brokers.join(","));
+    let lines = |plan: &Plan| [vec![first.clone()], plan.lines(), warnings.clone()].concat();
+    if args.copy.dry_run {
+        let plan = Plan::make(&mut clusters, &survey)?;
+        return Ok(Report { status: "would rejoin", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps: lines(&plan) });
+    }
+    let before = site::own_topic(&mut clusters.target).on_target()?;
+    let own = site::take(&mut clusters, &survey, Claim::Lock { now_ms: 0 }, before.as_ref(), Some(Step::Rejoin))?;
+    let (plan, kept) =
+        cut_back(&mut clusters, &own, &lines).inspect_err(|_| note!("this cluster stays locked, and the same command resumes"))?;
+    let began_ms = now_ms();
+    let mut migration = site::start(args, clusters, &own)?;
+    // Until then, the groups have the old site's offsets.
+    let copied = (|| {
+        while migration.point_ms() < began_ms || migration.caught_up_ms() < began_ms {
+            migration.tick()?;
+            if migration.mirror.refused.is_empty() {
+                migration.check_whole()?;
+            }
+        }
+        Ok(())
+    })();
+    site::leave(migration);
+    kept.iter().filter(|_| copied.is_err()).for_each(|kept| note!("{}", harmless(kept)));
+    copied.map_err(|trouble: Trouble| Trouble::failed(format!("this cluster is the standby, but has not caught up: {trouble}")))?;
+    let done = "this cluster is the standby and has caught up; `coreline standby follow` keeps it current".to_owned();
+    Ok(Report {
+        status: "rejoined",
+        tails: plan.cutbacks.iter().map(Cutback::tail).collect(),
+        steps: [done].into_iter().chain(kept).collect(),
+    })
+}
+
+/// Leaves the locked cluster with logs that the source continues. Also returns where the other records are.
+fn cut_back(
+    clusters: &mut Clusters,
+    own: &coreline_wire::message::import::ClosedTopic,
+    lines: &dyn Fn(&Plan) -> Vec<String>,
+) -> Outcome<(Plan, Option<String>)> {
+    let run = own.state.run;
+    site::lock_schemas(&mut clusters.target)?;
+    site::logs(&mut clusters.target, run, std::slice::from_ref(own)).on_target()?;
+    // A topic that was deleted only here may still have records that the source lacks.
+    let survey = clusters.survey()?;
+    let missing = Vec::from_iter(survey.source.topics.iter().filter(|topic| !topic.internal && survey.target.topic(&topic.name).is_none()));
+    upkeep::undelete(&mut clusters.target, &missing).on_target()?;
+    let copies = site::copies(&mut clusters.target).on_target()?;
+    site::logs(&mut clusters.target, run, &copies).on_target()?;
+    let deadline = Instant::now() + clusters.target.timeout();
+    switch::end_transactions(&mut clusters.target, deadline).on_target()?;
+    site::logs(&mut clusters.target, run, &copies).on_target()?;
+
+    let survey = clusters.survey()?;
+    let mut plan = Plan::make(clusters, &survey)?;
+    lines(&plan).iter().for_each(|line| note!("{}", harmless(line)));
+    let target = &mut clusters.target;
+    let kept = cutback::keep(target, &plan.cutbacks)?;
+    site::note_doubts(target, run, &copies, |name| plan.doubted.contains(name))?;
+    for copy in &copies {
+        let goes_on = plan.common.ends.contains_key(&copy.name);
+        if goes_on && cutback::cut(target, run, copy, &plan.cutbacks)? {
+            continue;
+        }
+        if goes_on {
+            note!("topic '{}' is copied anew, because its tier has records that the live site lacks", harmless(&copy.name));
+            plan.common.ends.remove(&copy.name);
+        }
+        target.import_control(&Control::Cancel { run, topics: vec![copy.id] }).on_target()?;
+    }
+    // What both sites have was whole when the live one was promoted.
+    plan.common.groups = groups::stored(target, |topic| plan.common.ends.contains_key(topic)).on_target()?;
+    plan.common.write(target, own)?;
+    Ok((plan, kept))
+}
+
+impl Plan {
+    fn make(clusters: &mut Clusters, survey: &Survey) -> Outcome<Plan> {
+        let ours = Vec::from_iter(survey.target.topics.iter().filter(|topic| !topic.internal).cloned());
+        let by_id = BTreeMap::from_iter(survey.source.topics.iter().map(|topic| (topic.id, topic)));
+        // Under another name, the records are the same, and yet the copy has to be made anew.
+        let live = |topic: &Topic| by_id.get(&topic.id).copied().filter(|theirs| theirs.name == topic.name);
+        let theirs = Vec::from_iter(ours.iter().filter_map(live).cloned());
+        let range = |cluster: &mut _, topics: &[Topic]| {
+            let all = partitions(topics);
+            let (starts, ends) = (offsets(cluster, &all, EARLIEST, false)?, offsets(cluster, &all, LATEST, false)?);
+            Ok(BTreeMap::from_iter(all.into_iter().map(|partition| (partition.clone(), starts[&partition]..ends[&partition]))))
+        };
+        let (our_offsets, their_offsets) =
+            (range(&mut clusters.target, &ours).on_target()?, range(&mut clusters.source, &theirs).on_source()?);
+        let names = Vec::from_iter(theirs.iter().map(|topic| topic.name.clone()));
+        let (our_settings, their_settings) =
+            (settings::read(&mut clusters.target, &names).on_target()?, settings::read(&mut clusters.source, &names).on_source()?);
+        let mut plan = Plan::default();
+        for topic in &ours {
+            let (mut ends, mut can_go_on, cut_before) = (Vec::new(), live(topic).is_some(), plan.cutbacks.len());
+            for partition in topics::partitions(std::slice::from_ref(topic)) {
+                clusters.go_on()?;
+                let ours = our_offsets[&partition].clone();
+                let live = live(topic).and_then(|theirs| theirs.partitions.get(partition.1 as usize));
+                let live = live.map(|p| Live { offsets: their_offsets[&partition].clone(), leader_epoch: p.leader_epoch });
+                // Records that were deleted only here would be missing after the next promotion.
+                let lacking =
+                    live.as_ref().map(|live| live.offsets.start..ours.start.min(live.offsets.end)).filter(|range| !range.is_empty());
+                if let (Some(lacking), Some(settings), true) = (lacking, their_settings.get(&topic.name), can_go_on) {
+                    can_go_on = may_have_expired(clusters, &partition, lacking.end - 1, settings)?;
+                }
+                let found = divergence::find(clusters, &partition, id_of(topic), ours.clone(), live)?;
+                ends.push(found.cutback.as_ref().map_or(ours.end, |cutback| cutback.cut.offset));
+                can_go_on &= found.can_go_on;
+                plan.cutbacks.extend(found.cutback);
+            }
+            if plan.cutbacks.len() > cut_before && our_settings.get(&topic.name).is_some_and(settings::Settings::is_compacted) {
+                plan.doubted.insert(topic.name.clone());
+            }
+            match (can_go_on, survey.source.topic(&topic.name)) {
+                (true, _) => _ = plan.common.ends.insert(topic.name.clone(), (id_of(topic), ends)),
+                (false, Some(_)) => plan.anew.push(topic.name.clone()),
+                (false, None) => plan.removed.push(topic.name.clone()),
+            }
+        }
+        Ok(plan)
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = cutback::lines(&self.cutbacks);
+        if lines.is_empty() {
+            lines.push("move nothing to lost/tails/, because the live site has all records".to_owned());
+        }
+        let compared = Vec::from_iter(self.doubted.iter().filter(|name| self.common.ends.contains_key(*name)).cloned());
+        for (names, what) in [
+            (&self.removed, "then remove the topics that the live site lacks"),
+            (&self.anew, "then copy anew the topics that cannot be continued"),
+            (&compared, "compare these compacted topics, which reads them from the live site"),
+        ] {
+            lines.extend((!names.is_empty()).then(|| format!("{what}: {}", some_of(names))));
+        }
+        lines.push(format!(
+            "continue {}, and take the live site's group offsets, settings, ACLs, quotas, users and schemas",
+            count(self.common.ends.len(), "topic")
+        ));
+        lines
+    }
+}

@@ -1,0 +1,253 @@
+//! `coreline standby promote` while the source runs: catch up, lock the source, copy the rest, open the standby, and turn the copy around.
+//!
+//! Until the standby is opened, every failure opens the source again. From then on none does.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use coreline_client::transactions::Transaction;
+use coreline_client::{Cluster, Settings, named};
+use coreline_registry::Mode;
+use coreline_reports::now_ms;
+use coreline_text::figures::count;
+use coreline_text::visible::harmless;
+use coreline_wire::message::import::{ClosedTopic, Purpose};
+use coreline_wire::message::standby::Claim;
+
+use super::point::Point;
+use super::{Options, Report, Step, failover, site};
+use crate::migrate::migration::{Migration, TICK};
+use crate::migrate::survey::{Clusters, Survey};
+use crate::migrate::trouble::{OnSide, Outcome, Trouble};
+use crate::migrate::{cutover, registry};
+use crate::{pause, topics};
+
+/// A transaction that has written all its records gets this time for its commit. Then it is aborted.
+const GRACE: Duration = Duration::from_millis(500);
+/// The source is opened again if the standby cannot be opened within this time.
+const LOCKED_MAX: Duration = Duration::from_secs(30);
+
+pub(super) fn run(args: &Options, from: &Settings, to: &Settings, own: &ClosedTopic) -> Outcome<Report> {
+    let advise = |trouble| match trouble {
+        Trouble::Passing(why) => Trouble::failed(format!("{why}; if the source is lost, add --source-lost")),
+        other => other,
+    };
+    let (mut clusters, survey) = site::open(args, from, to).map_err(advise)?;
+    if !site::is_capable(&mut clusters.source).on_source()? {
+        return Err(crate::refusal(
+            "the source is no Coreline of 0.3.0 or later, and cannot be locked: stop it, and add --source-lost".into(),
+        )
+        .into());
+    }
+    let theirs = site::own_topic(&mut clusters.source).on_source()?;
+    match (site::role(own).step, theirs.as_ref().map(|theirs| site::role(theirs).step)) {
+        (Some(Step::Switch), Some(None)) => return take_back(args, clusters, own),
+        (Some(step), _) => return Err(crate::refusal(step.advice().into()).into()),
+        (None, None | Some(Some(Step::Switch))) => site::check_source(own, &survey)?,
+        (None, Some(_)) => {
+            return Err(crate::refusal("the source is a standby too; add --source-lost to open this one as it is".into()).into());
+        }
+    }
+    site::check_protection(args, &mut clusters)?;
+    if let Some(busy) = topics::closed(&mut clusters.source).on_source()?.first().filter(|_| theirs.is_none()) {
+        return Err(crate::refusal(format!("the source has locked topic '{}' for {}; end that first", busy.name, busy.state.source)).into());
+    }
+    let steps = plan(&mut clusters, &survey, from, to)?;
+    if args.copy.dry_run {
+        return Ok(Report { status: "would be promoted", tails: Vec::new(), steps });
+    }
+    steps.iter().for_each(|line| note!("{}", harmless(line)));
+    let own = site::seize(&mut clusters.target, None)?;
+    let mut migration = site::start(args, clusters, &own)?;
+    let switched = catch_up(&mut migration).and_then(|()| switch(args, &mut migration, (to, from), theirs.as_ref()));
+    let (back, old, point, paused) = match switched {
+        Ok(switched) => switched,
+        Err(trouble) => {
+            site::leave(migration);
+            return Err(trouble);
+        }
+    };
+    drop(migration);
+    let switched = cutover::switch(&args.copy);
+    turn(args, back, &old, point).inspect_err(|_| {
+        note!("this cluster is the live site all the same; run `coreline standby rejoin` on the old one, which loses nothing");
+    })?;
+    switched?;
+    let steps = vec![
+        format!("this cluster is the live site now; no site took writes for {:.1} s", paused.as_secs_f32()),
+        format!("{} is its standby, and `coreline standby follow` copies in that direction", from.brokers.join(",")),
+    ];
+    Ok(Report { status: "promoted", tails: Vec::new(), steps })
+}
+
+fn plan(clusters: &mut Clusters, survey: &Survey, from: &Settings, to: &Settings) -> Outcome<Vec<String>> {
+    let (old, new) = (from.brokers.join(","), to.brokers.join(","));
+    let open = unfinished(&mut clusters.source).on_source()?.len();
+    let mut steps = vec![
+        format!("catch up, and lock {} of {old}", count(survey.copied.len(), "topic")),
+        format!("abort the transactions that do not end then ({open} open now); transactional applications must restart"),
+        format!("copy the rest, and open {new} to clients; no acknowledged record is lost"),
+        format!("make {old} the standby, which tells its clients to bootstrap again"),
+    ];
+    if survey.source.cluster_id != survey.target.cluster_id {
+        steps.push("warning: the cluster ids differ, so all clients must restart".to_owned());
+    }
+    Ok(steps)
+}
+
+/// Opens a site that a switch has locked, and whose standby has not been opened.
+fn take_back(args: &Options, mut clusters: Clusters, own: &ClosedTopic) -> Outcome<Report> {
+    let steps = vec!["open this cluster again, which a switch has locked; the other one stays its standby".to_owned()];
+    if args.copy.dry_run {
+        return Ok(Report { status: "would be promoted", tails: Vec::new(), steps });
+    }
+    // This ends the run of a switch that still goes on, so it cannot open the other site too.
+    site::seize(&mut clusters.source, None)?;
+    failover::open(&mut clusters.target, own.state.run, Mode::ReadWrite)?;
+    Ok(Report { status: "promoted", tails: Vec::new(), steps: vec!["this cluster is the live site again".to_owned()] })
+}
+
+/// Does all that can be done while the source has its clients.
+fn catch_up(migration: &mut Migration<'_>) -> Outcome<()> {
+    let began_ms = now_ms();
+    loop {
+        migration.tick()?;
+        // The members that a queue had here before the last switch expire by themselves.
+        if migration.mirror.refused.is_empty() {
+            migration.check_whole()?;
+            if migration.point_ms() >= began_ms
+                && migration.caught_up_ms() > 0
+                && migration.attempt(cutover::is_close_behind)? == Some(true)
+            {
+                migration.meter.end();
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Returns the clusters in the new direction, the own topic of the old site, the point of the switch, and the length of the pause.
+fn switch(
+    args: &Options,
+    migration: &mut Migration<'_>,
+    (new, old): (&Settings, &Settings),
+    earlier: Option<&ClosedTopic>,
+) -> Outcome<(Clusters, ClosedTopic, Point, Duration)> {
+    let (mut back, survey) = site::open(args, new, old)?;
+    let has_schemas = back.target.has_schemas().on_source()?;
+    let mode = has_schemas.then(|| back.target.schemas().mode(None, true)).transpose().map_err(registry::of_target)?;
+    let mode = mode.filter(|mode| *mode != Mode::Import).unwrap_or(Mode::ReadWrite);
+    let began = Instant::now();
+    let locked = site::take(&mut back, &survey, Claim::Lock { now_ms: 0 }, earlier, Some(Step::Switch))?;
+    note!("the source is locked");
+    migration.copier.board().rate = None;
+    let point = match site::lock_schemas(&mut back.target).and_then(|()| copy_rest(migration, &locked, began)) {
+        Ok(point) => point,
+        // Another command has the standby, and may open it.
+        Err(Trouble::Replaced) => return Err(Trouble::Replaced),
+        Err(trouble) => {
+            old.stop.finish_first();
+            match failover::open(&mut back.target, locked.state.run, mode) {
+                Ok(()) => note!("the source takes writes again"),
+                Err(why) => note!("the source is still locked ({why}): run `coreline standby promote` again, here or there"),
+            }
+            return Err(trouble);
+        }
+    };
+    let registry = migration.registry.take();
+    let open = |migration: &mut Migration<'_>| {
+        registry.iter().try_for_each(|registry| registry.end_with(&mut migration.clusters.target, mode))?;
+        failover::open(&mut migration.clusters.target, migration.run, mode)
+    };
+    migration
+        .persist(open)
+        .inspect_err(|_| note!("this cluster may be open already, so the source stays locked: run the same command again"))?;
+    Ok((back, locked, point, began.elapsed()))
+}
+
+/// Returns when the standby has all that the locked source has.
+fn copy_rest(migration: &mut Migration<'_>, locked: &ClosedTopic, began: Instant) -> Outcome<Point> {
+    let mut awaited = String::new();
+    while began.elapsed() < LOCKED_MAX {
+        match try_copy_rest(migration, locked, began) {
+            Err(Trouble::Passing(why)) => awaited = why,
+            other => return other,
+        }
+        migration.clusters.go_on()?;
+        pause(TICK);
+    }
+    Err(Trouble::failed(format!("the switch was given up: {awaited}")))
+}
+
+fn try_copy_rest(migration: &mut Migration<'_>, locked: &ClosedTopic, began: Instant) -> Outcome<Point> {
+    let source = &mut migration.clusters.source;
+    let mut topics = topics::closed(source).on_source()?;
+    if !topics.iter().any(|topic| topic.id == locked.id && topic.state.run == locked.state.run) {
+        return Err(Trouble::Passing("source: a broker has not learned of the lock".into()));
+    }
+    topics.retain(|topic| topic.state.purpose == Purpose::Handover);
+    // From then on, no leader takes a record.
+    site::logs(source, locked.state.run, &topics).on_source()?;
+    end_transactions(source, began + LOCKED_MAX).on_source()?;
+    let logs = site::logs(source, locked.state.run, &topics).on_source()?;
+    let ends = topics.iter().zip(logs).map(|(topic, logs)| (topic.name.clone(), (topic.id, logs.iter().map(|log| log.end).collect())));
+    let mut point = Point { time_ms: now_ms(), ends: ends.collect(), groups: BTreeMap::new() };
+    migration.sync_topics()?;
+    point.groups = migration.source_groups()?;
+    migration.sync_settings()?;
+    migration.mirror_rules()?;
+    migration.mirror_users()?;
+    migration.sync_schemas(true)?;
+    loop {
+        migration.heed_copier()?;
+        migration.settle_doubts()?;
+        migration.check_whole()?;
+        let board = migration.copier.board();
+        let is_copied = |(name, id, index, end): &(&String, _, i32, i64)| {
+            let track = board.tracks.get(&((*name).clone(), *index));
+            track.is_some_and(|track| track.address.topic == *id && track.doubts == 0 && track.copy.is_some_and(|copy| copy.end == *end))
+        };
+        let Some((name, _, index, _)) = point.logs().find(|log| !is_copied(log)) else { break };
+        drop(board);
+        if began.elapsed() > LOCKED_MAX {
+            return Err(Trouble::Passing(format!("{} is still being copied", named(&(name.clone(), index)))));
+        }
+        pause(TICK / 5);
+    }
+    migration.store_point(point.clone())?;
+    migration.check_whole().map(|()| point)
+}
+
+fn unfinished(cluster: &mut Cluster) -> Result<Vec<Transaction>, coreline_client::ClientError> {
+    Ok(cluster.transactions(|_| true)?.into_iter().filter(|one| one.started_ms.is_some()).collect())
+}
+
+/// Returns when the transactions that a locked cluster has now have all their markers. Later ones cannot write.
+pub(super) fn end_transactions(cluster: &mut Cluster, deadline: Instant) -> Result<(), coreline_client::ClientError> {
+    let (began, mut open) = (Instant::now(), unfinished(cluster)?);
+    while let Some(first) = open.first() {
+        if Instant::now() > deadline {
+            let what = format!("transaction '{}' does not end", first.id);
+            return Err(coreline_client::ClientError::kafka(coreline_wire::ErrorCode::RequestTimedOut.code(), None, what));
+        }
+        if began.elapsed() > GRACE {
+            cluster.fence_all(&Vec::from_iter(open.iter().filter(|one| !one.is_ending())))?;
+        }
+        pause(TICK / 5);
+        let before = BTreeMap::from_iter(open.into_iter().map(|one| (one.id, one.started_ms)));
+        open = cluster.transactions(|id| before.contains_key(id))?;
+        open.retain(|one| one.started_ms == before[&one.id]);
+    }
+    Ok(())
+}
+
+/// Makes the locked site a standby that has all records up to this point, and leaves the copying to `follow`.
+fn turn(args: &Options, mut clusters: Clusters, own: &ClosedTopic, point: Point) -> Outcome<()> {
+    let copies = site::copies(&mut clusters.target).on_target()?;
+    site::note_doubts(&mut clusters.target, own.state.run, &copies, |_| false)?;
+    point.write(&mut clusters.target, own)?;
+    let migration = site::start(args, clusters, own)?;
+    migration.copier.board().progress.copied_ms = point.time_ms;
+    site::leave(migration);
+    Ok(())
+}

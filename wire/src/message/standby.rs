@@ -1,0 +1,121 @@
+//! The requests that make a cluster the standby of another one, and end that. They travel as [`Control::Standby`].
+//!
+//! A cluster is a standby while it has the closed topic [`TOPIC`]. All its other topics are then closed too, obey the run of that topic,
+//! and have its source. Clients cannot create topics. The requests need the feature `safety.version`.
+//!
+//! [`Control::Standby`]: super::import::Control::Standby
+
+use serde::{Deserialize, Serialize};
+
+use super::import::{Refusal, Run};
+use crate::ids::{TopicId, TopicPartition};
+
+/// Its note says who copies, and its last record has the newest recovery point.
+pub const TOPIC: &str = "__coreline-standby";
+/// The source of a standby's topics is this and the cluster id of the other site.
+pub const SOURCE: &str = "standby of cluster ";
+/// The note of a topic that was undeleted on a standby. The command reads it as JSON.
+pub const UNDELETED_NOTE: &str = r#"{"is_undeleted":true}"#;
+
+/// Unless a variant says otherwise, the answer is that of other [controls](super::import::Control). Variants are only added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Begins a run that has all topics. The answer names [`TOPIC`].
+    Take {
+        /// What the caller has found. If that has changed, the error is PRODUCER_FENCED.
+        claim: Claim,
+        /// It begins with [`SOURCE`].
+        source: String,
+        /// The new note of [`TOPIC`].
+        note: String,
+    },
+    /// Opens all topics and removes [`TOPIC`]. It does nothing on a cluster that is no standby.
+    Open {
+        /// The run that has them.
+        run: Run,
+    },
+    /// Truncates logs on all their replicas, also on those that return later. POLICY_VIOLATION if the tier has such records.
+    Cut {
+        /// The run that has the topic.
+        run: Run,
+        /// The topic.
+        topic: TopicId,
+        /// By partition.
+        cuts: Vec<(i32, Cut)>,
+    },
+    /// Promises that no log will be cut below these offsets. Compaction and uploads to the tier stay below them. Without offsets,
+    /// it only checks the run.
+    Settle {
+        /// The run that has the topics.
+        run: Run,
+        /// By topic and partition.
+        offsets: Vec<(TopicId, Vec<(i32, i64)>)>,
+    },
+    /// The broker that is asked writes one file to its `lost/tails/`, unless it has that. The batches follow the request as they are.
+    Keep {
+        /// Whose records they are.
+        partition: TopicPartition,
+    },
+    /// Is answered with [`CredentialsResponse`]. Only for administrators.
+    Credentials {
+        /// The checksum of the encoded list that the caller has already.
+        known: Option<u32>,
+    },
+    /// Sets and removes credentials on a standby, at most one for each user. Only for administrators.
+    SetCredentials(Vec<(Login, Option<Keys>)>),
+    /// As [`PauseCommits`](super::import::Control::PauseCommits), but answered when the commits that were under way have all their markers.
+    DrainCommits {
+        /// The longest time of the pause.
+        ms: u32,
+    },
+    /// Ends that pause. REQUEST_TIMED_OUT unless the broker has sent no marker of a commit since its answer.
+    ResumeCommits {
+        /// Its name.
+        pause: u64,
+    },
+}
+
+/// The state in which a command expects the cluster that it takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Claim {
+    /// It has no topics but internal ones.
+    Empty,
+    /// It is a standby in this run.
+    Run(Run),
+    /// Any state. Open topics are closed with [`Purpose::Handover`](super::import::Purpose::Handover).
+    Lock {
+        /// The wall clock, which the broker that is asked fills in. Its clients are told to bootstrap again for a while from then on.
+        now_ms: i64,
+    },
+}
+
+/// The end of a log that is void. The metadata log stores this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cut {
+    /// The first offset that goes.
+    pub offset: i64,
+    /// No void batch has a later leader epoch, and every batch that takes the place of one has.
+    pub last_epoch: i32,
+}
+
+/// A user's name with Kafka's code of a SCRAM mechanism.
+pub type Login = (String, i8);
+
+/// What a broker stores in place of a password (RFC 5802).
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Keys {
+    pub salt: Vec<u8>,
+    pub iterations: u32,
+    pub stored_key: Vec<u8>,
+    pub server_key: Vec<u8>,
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
+
+/// All credentials in the order of their logins; `None` if the caller has them.
+pub type CredentialsResponse = Result<Option<Vec<(Login, Keys)>>, Refusal>;
