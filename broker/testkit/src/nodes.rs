@@ -38,6 +38,8 @@ pub fn report(line: &str) {
 /// The addresses and the process of a node, also for the brokers of `harness.rs`.
 pub(crate) struct Node {
     pub(crate) listen: String,
+    /// Its further listeners, each as `NAME://HOST:PORT`.
+    pub(crate) more_listeners: Vec<String>,
     /// Without a port if the node uses the default one.
     pub(crate) cluster_listen: String,
     pub(crate) admin_listen: String,
@@ -50,12 +52,16 @@ impl Node {
     /// A node with free ports, which has not started.
     pub(crate) fn on_loopback() -> Node {
         let [listen, cluster_listen, admin_listen] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-        Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None }
+        Node { listen, more_listeners: Vec::new(), cluster_listen, admin_listen, join: Vec::new(), process: None }
     }
 
     /// Adds the arguments with which `coreline` runs this node.
     pub(crate) fn serve(&self, command: &mut Command, data_dir: &Path, shards: usize) {
-        command.args(["serve", "--listen", &self.listen, "--admin-listen", &self.admin_listen, "--data-dir"]).arg(data_dir);
+        let listeners = match self.more_listeners.join(",") {
+            more if more.is_empty() => self.listen.clone(),
+            more => format!("PLAINTEXT://{},{more}", self.listen),
+        };
+        command.args(["serve", "--listen", &listeners, "--admin-listen", &self.admin_listen, "--data-dir"]).arg(data_dir);
         command.args(["--shards", &shards.to_string()]);
         if !self.join.is_empty() {
             command.args(["--join", &self.join.join(",")]);
@@ -152,7 +158,7 @@ impl Cluster {
             None => Node::on_loopback(),
             Some(_) => {
                 let [listen, cluster_listen, admin_listen] = [":9092", "", ":9644"].map(|port| host(self.nodes.len()) + port);
-                Node { listen, cluster_listen, admin_listen, join: Vec::new(), process: None }
+                Node { listen, more_listeners: Vec::new(), cluster_listen, admin_listen, join: Vec::new(), process: None }
             }
         };
         self.nodes.push(node);
@@ -162,6 +168,11 @@ impl Cluster {
     /// Sets the nodes that a node's `--join` lists from its next start on.
     pub fn set_join(&mut self, node: usize, others: &[usize]) {
         self.nodes[node].join = others.iter().map(|other| self.nodes[*other].cluster_listen.clone()).collect();
+    }
+
+    /// Gives a node further listeners from its next start on, each as `NAME://HOST:PORT`.
+    pub fn set_more_listeners(&mut self, node: usize, listeners: Vec<String>) {
+        self.nodes[node].more_listeners = listeners;
     }
 
     /// Gives each of two nodes that are down the addresses of the other. `--join` lists keep their addresses.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_metadata::planted::planted;
-use coreline_wire::TopicId;
+use coreline_wire::{ErrorCode, TopicId};
 
 use coreline_metadata::access::authorizer::Sight;
 use coreline_metadata::config::group::GroupDefaults;
@@ -93,6 +93,16 @@ impl Cluster {
     /// A view of this image.
     pub fn new(image: Arc<MetadataImage>) -> Self {
         Cluster(image)
+    }
+
+    /// The error for a member of a group that is not known. Kafka's ends a client, which is wrong for one that has come from the cluster
+    /// that this one has taken over from: it only has to join again.
+    pub(crate) fn error_of_stranger(&self) -> ErrorCode {
+        if self.0.imports.last_run > 0 { ErrorCode::UnknownMemberId } else { ErrorCode::GroupIdNotFound }
+    }
+
+    pub(crate) fn is_standby(&self) -> bool {
+        self.0.standby().is_some()
     }
 
     /// A topic's id and partition count.

@@ -109,6 +109,12 @@ impl StreamsAnswer {
 }
 
 impl GroupRequest {
+    /// Whether it gets or keeps a place in a group.
+    pub fn is_of_member(&self) -> bool {
+        use GroupRequest::{ConsumerHeartbeat, Heartbeat, Join, ShareHeartbeat, StreamsHeartbeat, Sync};
+        matches!(self, Join(_) | Sync(_) | Heartbeat(_) | ConsumerHeartbeat(_) | ShareHeartbeat(_) | StreamsHeartbeat(_))
+    }
+
     /// Whether it creates its share group or streams group if that is missing.
     pub(crate) fn creates_roster(&self) -> bool {
         match self {

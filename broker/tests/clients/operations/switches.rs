@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use coreline_testkit::nodes::{Cluster, report};
 use coreline_testkit::probe::free_port;
-use coreline_testkit::process::Ended;
+use coreline_testkit::process::{self, Ended};
 use coreline_testkit::relay::Relay;
 use coreline_testkit::sockets::sleep;
 use coreline_testkit::waiting::{wait_for, wait_until};
-use coreline_testkit::{cli, dir, needs};
+use coreline_testkit::{PATIENCE, cli, dir, needs};
 
 use super::programs::{Commands, Programs, READERS, names};
 use crate::CORELINE;
@@ -37,15 +37,16 @@ impl Site {
             let [own, behind_relay] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
             let (plain, relay) = (cluster.address(node), FAR.to(behind_relay.clone()));
             let settings = [
-                format!("listeners=PLAINTEXT://{plain},NEAR://{own},FAR://{behind_relay}"),
                 format!("advertised.listeners=PLAINTEXT://{plain},NEAR://{own},FAR://{relay}"),
                 "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,NEAR:SASL_SSL,FAR:SASL_SSL".to_owned(),
                 format!("ssl.keystore.location={}", home.join("node.pem").display()),
                 "authorization.mode=on".to_owned(),
+                "insecure.listeners=CLUSTER,PLAINTEXT".to_owned(),
                 "super.users=User:ANONYMOUS;User:admin".to_owned(),
             ];
             cluster.arguments = settings.into_iter().flat_map(|setting| ["--set".to_owned(), setting]).collect();
             cluster.arguments.push("--cluster-id=c3RhbmRieS1jbHVzdGVyMQ".to_owned());
+            cluster.set_more_listeners(node, vec![format!("NEAR://{own}"), format!("FAR://{behind_relay}")]);
             cluster.set_join(node, &nodes);
             cluster.spawn(node);
             near.push(own);
@@ -67,11 +68,22 @@ impl Site {
     }
 }
 
+/// Prints what the two instances of `follow` have said if the test fails.
+struct Logs<'a>(&'a Path);
+
+impl Drop for Logs<'_> {
+    fn drop(&mut self) {
+        for log in ["west.log", "east.log"].into_iter().filter(|_| std::thread::panicking()) {
+            eprintln!("==== {log} ====\n{}", fs::read_to_string(self.0.join(log)).unwrap_or_default());
+        }
+    }
+}
+
 /// Writes the certificate and the administrator's login, and returns the applications' settings: their libraries' defaults, and a login.
 fn secure(home: &Path) -> Vec<String> {
     let script = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out ca.pem -subj /CN=site -addext subjectAltName=IP:127.0.0.1 \
         -addext basicConstraints=critical,CA:FALSE && cat key.pem ca.pem >node.pem";
-    cli::feed(Command::new("sh").args(["-c", script]).current_dir(home), b"").ok();
+    assert!(process::run(Command::new("sh").args(["-c", script]).current_dir(home), PATIENCE).unwrap().status.success());
     let ca = home.join("ca.pem").display().to_string();
     let login = |user| {
         format!(
@@ -134,6 +146,7 @@ fn stock_clients_follow_three_switches_there_and_back() {
     let follow = |site: &Site, other: &Site, log: &str| {
         Ended::logging_to(&mut site.standby(other, home, &["follow"]), File::create(home.join(log)).unwrap()).unwrap()
     };
+    let _logs = Logs(home);
     let first = follow(west, east, "west.log");
     wait_for("the standby", || west.cluster.try_coreline(0, &["consume", "orders", "-e"], ""));
     let _following = [first, follow(east, west, "east.log")];

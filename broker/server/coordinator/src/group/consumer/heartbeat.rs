@@ -59,7 +59,7 @@ pub(super) fn heartbeat(
 ) -> Result<ConsumerHeartbeatAnswer, Obstacle> {
     let joins = request.member_epoch == 0;
     if !joins && draft.state().epoch.is_none() {
-        return Obstacle::refuse(ErrorCode::GroupIdNotFound, format!("group {} is not known", view.group_id));
+        return Obstacle::refuse(view.cluster.error_of_stranger(), format!("group {} is not known", view.group_id));
     }
     let member_id = if request.member_id.is_empty() { new_id } else { &request.member_id };
     if draft.state().members.len() >= view.config.consumer_max_size && !draft.state().members.contains_key(member_id) {

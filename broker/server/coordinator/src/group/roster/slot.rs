@@ -113,6 +113,7 @@ impl Slot {
             GroupRequest::StreamsHeartbeat(asked) => streams::validate(&asked.request, ctx.config)?,
             _ => {}
         }
+        let is_heartbeat = matches!(request, GroupRequest::ShareHeartbeat(_) | GroupRequest::StreamsHeartbeat(_));
         match created.or(self.groups.get_mut(id)) {
             Some(Group::Share(group)) => {
                 let mut draft = Draft::new(&mut self.image.share, id);
@@ -122,7 +123,12 @@ impl Slot {
                 let mut draft = Draft::new(&mut self.image.streams, id);
                 decide_streams(ctx, group, &mut draft, request).map(|then| (draft.change, then))
             }
+            // An import gives a streams group only offsets, which makes it an empty classic group.
+            Some(group) if is_heartbeat && group.classic().is_some_and(|group| group.is(ClassicState::Empty)) && !request.creates_roster() => {
+                wrong_kind(id, request).map_err(|Refusal(_, why)| Refusal(ctx.cluster.error_of_stranger(), why))
+            }
             Some(_) => wrong_kind(id, request),
+            None if is_heartbeat => refuse(ctx.cluster.error_of_stranger(), protocol_text::unknown_group(id)),
             None => refuse(ErrorCode::GroupIdNotFound, protocol_text::unknown_group(id)),
         }
     }

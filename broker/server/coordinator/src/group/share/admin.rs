@@ -20,9 +20,11 @@ pub(in crate::group) fn administer(
     draft: &mut Draft<'_, Share>,
     step: &ShareStep,
 ) -> Result<ShareTopics, Refusal> {
+    // The members that a standby still lists have gone to the live site, and can fetch nothing here.
+    let is_copy = ctx.cluster.is_standby() && matches!(step, ShareStep::Hold { add: Some(_) } | ShareStep::Release { .. });
     match step {
         ShareStep::List => {}
-        _ if !draft.roster.members.is_empty() => return refuse(ErrorCode::NonEmptyGroup, ""),
+        _ if !draft.roster.members.is_empty() && !is_copy => return refuse(ErrorCode::NonEmptyGroup, ""),
         ShareStep::Hold { add } => {
             check_not_held(ctx, group)?;
             group.held_until_ms = Some(ctx.now.ticks_ms.saturating_add(HOLD_MS.into()));

@@ -15,12 +15,18 @@ use crate::coordinator::messages::{GroupRequest, GroupResponse};
 use crate::coordinator::partition::partition_of;
 use crate::coordinator::{GroupCoordinator, GroupTransport, LocalFuture};
 use crate::shard::Shard;
+use crate::time;
 
 /// The way to the coordinator on its own shard, which is set before the first request.
 pub struct CheckedGroups(pub ShardGroupDriver, pub Rc<OnceCell<Weak<Shard>>>);
 
 impl GroupTransport for CheckedGroups {
     fn call(&self, request: GroupRequest) -> LocalFuture<'static, GroupResponse> {
+        // Members stay with a coordinator that answers, even after their other connections have moved to the live site.
+        let has_moved = |shard: Rc<Shard>| shard.image().has_just_become_standby(time::now_ms());
+        if request.is_of_member() && self.1.get().and_then(Weak::upgrade).is_some_and(has_moved) {
+            return Box::pin(std::future::ready(request.refuse(ErrorCode::NotCoordinator)));
+        }
         let is_read = matches!(request, GroupRequest::Fetch(_) | GroupRequest::Describe(_) | GroupRequest::ConsumerDescribe(_));
         let is_heartbeat = matches!(request, GroupRequest::Heartbeat(_) | GroupRequest::ConsumerHeartbeat(_));
         let in_doubt = self.1.get().filter(|_| is_read || is_heartbeat).and_then(Weak::upgrade).and_then(|shard| {
