@@ -288,7 +288,10 @@ fn lost_records_replace_the_values_of_a_compacted_topic_only_if_it_is_named() {
     run(broker.addr, &["topic", "create", "prices", "-p", "1", "-c", "cleanup.policy=compact"], b"").ok();
     let described: Value = serde_json::from_str(&run(broker.addr, &["topic", "describe", "prices", "--json"], b"").ok()).expect("JSON");
     let lost = serde_json::json!({"topic": "prices", "key": "k", "value": "old", "topic_id": described[0]["id"]}).to_string();
-    run(broker.addr, &["produce", "-f", "json"], lost.as_bytes()).fails(1, "replace newer values");
+    run(broker.addr, &["topic", "create", "orders"], b"").ok();
+    let with_others = format!("{lost}\n{}", serde_json::json!({"topic": "orders", "value": "other"}));
+    run(broker.addr, &["produce", "-f", "json"], with_others.as_bytes()).fails(1, "replace newer values");
+    assert_eq!(run(broker.addr, &["consume", "orders", "-e"], b"").ok(), "other\n");
     run(broker.addr, &["produce", "prices", "-f", "json"], lost.as_bytes()).ok();
     assert_eq!(run(broker.addr, &["consume", "prices", "-e"], b"").ok(), "old\n");
 }

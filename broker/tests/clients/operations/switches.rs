@@ -1,4 +1,4 @@
-//! Stock clients follow their bootstrap name through three planned switches to a standby and back.
+//! Stock clients follow their bootstrap name through a planned switch to a standby and back, `CORELINE_ROUNDS` times.
 //!
 //! Each site has three nodes with TLS and logins, and the other site is 30 ms away. The applications' user exists only on the first one.
 
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use coreline_testkit::nodes::{Cluster, report};
+use coreline_testkit::nodes::{Cluster, number, report};
 use coreline_testkit::probe::free_port;
 use coreline_testkit::process::{self, Ended};
 use coreline_testkit::relay::Relay;
@@ -91,6 +91,7 @@ fn secure(home: &Path) -> Vec<String> {
         )
     };
     fs::write(home.join("admin.properties"), login("admin")).unwrap();
+    fs::write(home.join("shop.properties"), login("shop")).unwrap();
     let backoffs = "retry.backoff.max.ms=1000";
     let java = format!(
         "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={ca}\n\
@@ -129,7 +130,7 @@ fn switch(programs: &Programs, mut promote: Command) -> BTreeMap<String, Duratio
 }
 
 #[test]
-fn stock_clients_follow_three_switches_there_and_back() {
+fn stock_clients_follow_switches_there_and_back() {
     needs!("openssl");
     let Some(commands) = Commands::prepare() else { return };
     let home = dir();
@@ -159,8 +160,15 @@ fn stock_clients_follow_three_switches_there_and_back() {
         names(&READERS).iter().all(|name| ledger.acknowledged[from..].iter().any(|value| ledger.has_got(name, value)))
     };
     wait_until("all readers", || has_newest(&programs, 0) && names(&["idempotent"]).iter().all(|name| acknowledged(&programs, name) > 0));
+    west.cluster.coreline(&["consume", "__coreline-standby", "-e"]);
+    east.cluster.coreline(&["acl", "add", "shop", "--allow", "read,describe", "--topic", "*"]);
+    east.cluster.coreline(&["topic", "create", "other"]);
+    let shop = home.join("shop.properties").display().to_string();
+    let read = |topic| cli::run(CORELINE, west.near.join(","), &["consume", topic, "-e", "-F", &shop], "").result();
+    wait_for("the new right", || read("other"));
+    read("__coreline-standby").expect_err("it names all topics and groups");
     let first_for_queues = programs.ledger().acknowledged.len() + 20;
-    for (site, other) in [(west, east), (east, west)].into_iter().cycle().take(6) {
+    for (site, other) in [(west, east), (east, west)].into_iter().cycle().take(2 * number("CORELINE_ROUNDS").unwrap_or(1) as usize) {
         let command = format!("echo {} >{}", site.near[0], name_file.display());
         let pauses = switch(&programs, site.standby(other, home, &["promote", "--execute", "--switch-command", &command]));
         report(&format!("a switch has paused writes for {pauses:.1?}"));

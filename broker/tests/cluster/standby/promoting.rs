@@ -34,7 +34,7 @@ fn the_drill_of_the_manual_works_from_start_to_end() {
     assert_eq!(run(switch).matches("this cluster is the live site now").count(), 2);
     east.ok("produce orders -v second");
     west.says("consume orders -e", "second");
-    west.feed("standby promote --source-lost", "").fails(1, "the source is running and in sync");
+    west.feed("standby promote --source-lost", "").fails(1, "the source is running");
 
     drop(following);
     east.ok("produce orders -v uncopied");
@@ -76,11 +76,43 @@ fn a_transaction_after_the_recovery_point_is_absent_and_returns_whole_at_the_rej
     let all = |site: &Site| String::from_iter(["t -p 0", "t -p 1", "plain -p 0"].map(|what| site.ok(&format!("consume {what} -e"))));
     assert_eq!(all(&west), "early0\nearly1\na\nb\nc\n");
     assert_eq!(west.transactor("application", false).offset("plain"), Ok(1));
+    assert_eq!(west.lost(), "", "the files of a promotion cannot tell whether a transaction is whole");
 
     follow.unwrap().says("both clusters take writes");
     east.rejoin(&west).ok();
     assert_eq!((all(&east), east.lost_values()), (all(&west), vec!["late0".to_owned(), "late1".to_owned()]));
     east.agrees_with(&west, "offsets get -g application");
+}
+
+#[test]
+fn a_loss_while_a_shrunk_topic_is_copied_anew_opens_the_earlier_one() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t -p 2");
+    let follow = west.follow(&east, "");
+    east.feed("produce t --batch-bytes 10000 -z none", &format!("{}\n", "x".repeat(1_000)).repeat(3_000)).ok();
+    east.ok("offsets commit g t:0=1");
+    west.catch_up();
+    drop(follow);
+    east.ok("topic shrink t --to 1 --execute");
+    let follow = west.follow(&east, "--rate 1K");
+    follow.says("deleting topic 't'");
+    west.agrees_with(&east, "topic list");
+    assert!(west.ok("topic list --deleted").ends_with(" h\n"), "the only whole copy is kept for hours");
+    assert!(west.fail_over().ok().contains("live site now"));
+    assert_eq!(west.ok("consume t -e").lines().count(), 3_000);
+    assert!(west.ok("offsets get -g g").contains('1'));
+}
+
+#[test]
+fn a_second_standby_says_that_a_switch_has_left_it_behind() {
+    let [east, west, north] = [(); 3].map(|()| Site::start(1));
+    east.ok("produce t --create -v first");
+    let _following = [west.follow(&east, ""), north.follow(&east, "")];
+    [&west, &north].into_iter().for_each(Site::catch_up);
+    west.ok("standby promote --execute");
+    north.says("standby status", "held up: the source is a standby too");
+    east.feed(&format!("backup create {}", east.home.path().join("backups").display()), "").fails(1, "as on a standby");
+    north.rejoin(&west).ok();
 }
 
 #[test]
@@ -154,7 +186,7 @@ fn a_switch_aborts_open_transactions_and_runs_its_command_and_no_command_takes_t
     let (east, west, home) = (Site::start(1), Site::start(1), dir());
     east.ok("produce t --create -v first");
     east.feed(&format!("standby follow --from {}", west.address()), "").fails(1, "this cluster has topics, such as 't'");
-    east.feed("standby promote --execute", "").fails(1, "this cluster is no standby");
+    east.feed("standby promote --execute", "").fails(1, "this cluster is live already");
     let _follow = west.follow(&east, "");
     west.catch_up();
     east.rejoin(&west).fails(1, "the source is a standby itself");

@@ -51,7 +51,8 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         named.extend((*files > first.len()).then(|| count(files - first.len(), "further range")));
         let what =
             format!("node {id} may have the only copy of records that a change of leader or a recovery has lost: {}", named.join(", "));
-        let send = format!("`coreline log lost {directory} | coreline produce -f json`");
+        let brokers = if facts.closed.contains_key(coreline_wire::message::standby::TOPIC) { " -b LIVE_SITE" } else { "" };
+        let send = format!("`coreline log lost {directory} | coreline produce -f json{brokers}`");
         Symptom::LateRecords.finding(what, format!("on that node, {send} sends them again; then remove {directory}/lost/tails"))
     };
     reported(facts).map(of_directory).collect()

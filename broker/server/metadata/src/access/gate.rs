@@ -180,7 +180,9 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// error is that of an unknown id.
     pub fn topic_refusal(&self, name: &str, by_id: bool) -> Option<ErrorCode> {
         let hidden = || by_id && !self.sees(ResourceType::Topic, name);
-        (!self.topic(name)).then(|| if hidden() { ErrorCode::UnknownTopicId } else { ErrorCode::TopicAuthorizationFailed })
+        // A standby's own topic names all topics and groups, so a right on every topic is not enough.
+        let is_allowed = self.topic(name) && (name != coreline_wire::message::standby::TOPIC || self.alters_cluster());
+        (!is_allowed).then(|| if hidden() { ErrorCode::UnknownTopicId } else { ErrorCode::TopicAuthorizationFailed })
     }
 
     /// Whether the client may know that a resource exists. Nothing is logged.

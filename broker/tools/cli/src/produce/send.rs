@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use coreline_text::visible::harmless;
 use coreline_transfer::expiry::expired_before_ms;
 use coreline_transfer::settings;
 use serde::{Serialize, Serializer};
@@ -93,6 +94,8 @@ pub(crate) struct Sender {
     expiries: BTreeMap<String, Option<i64>>,
     /// The names of all topics by id, from the first record with an id on.
     names: Option<BTreeMap<String, String>>,
+    /// The ids of the topics that must not get lost records.
+    left_out: BTreeSet<String>,
     /// Each is printed once.
     time_notes: BTreeSet<&'static str>,
     collected: usize,
@@ -135,6 +138,7 @@ impl Sender {
             placements: BTreeMap::new(),
             expiries: BTreeMap::new(),
             names: None,
+            left_out: BTreeSet::new(),
             time_notes: BTreeSet::new(),
             collected: 0,
             handed: 0,
@@ -184,7 +188,10 @@ impl Sender {
     fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
         let Described { mut record, mut topic, topic_id, partition, timestamp, time_note, place } = described;
         if let Some(id) = topic_id.filter(|_| self.target.topic.is_none()) {
-            topic = Some(self.name_of(session, &id, topic.as_deref().unwrap_or_default())?);
+            topic = self.name_of(session, &id, topic.as_deref().unwrap_or_default())?;
+            if topic.is_none() {
+                return Ok(());
+            }
         }
         let is_empty_line =
             self.unit == Some("line") && record.key.is_none() && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty());
@@ -256,8 +263,11 @@ impl Sender {
         limit_ms.is_some_and(|limit_ms| (0..limit_ms).contains(&timestamp_ms))
     }
 
-    /// The present name of a topic that was once named `former`.
-    fn name_of(&mut self, session: &mut Session, id: &str, former: &str) -> Result<String, Failure> {
+    /// The present name of a topic that was once named `former`. `None` if its records are left out.
+    fn name_of(&mut self, session: &mut Session, id: &str, former: &str) -> Result<Option<String>, Failure> {
+        if self.left_out.contains(id) {
+            return Ok(None);
+        }
         if self.names.is_none() {
             let all = session.cluster.retry(|cluster| cluster.metadata(crate::client::metadata::Topics::All))?.topics;
             self.names =
@@ -265,18 +275,19 @@ impl Sender {
         }
         let why = match self.names.as_ref().and_then(|names| names.get(id)).cloned() {
             // A topic that has got records has passed this check.
-            Some(name) if self.counts.contains_key(&name) || !is_compacted(session, &name) => return Ok(name),
+            Some(name) if self.counts.contains_key(&name) || !is_compacted(session, &name) => return Ok(Some(name)),
             Some(name) => format!(
                 "topic '{name}' is compacted, so its lost records would replace newer values and deletions of their keys; read them with \
                  `coreline log lost DIR --topic {name}`, and pipe those that still count into `coreline produce {name} -f json`"
             ),
             None => format!(
-                "a record is of topic '{former}' with the id {id}, which is deleted, shrunk or hidden from you; bring it back with \
-                 `coreline topic undelete`, or name the topic that is to get the records: `coreline produce TOPIC -f json`"
+                "topic '{former}' with the id {id} is deleted, shrunk or hidden from you; bring it back with `coreline topic undelete`, \
+                 or name another topic for `coreline produce`; `coreline log lost DIR --topic={id}` prints its records"
             ),
         };
-        self.flush(session)?;
-        Err(Failure::Failed(why))
+        note!("left out: {}", harmless(&why));
+        self.left_out.insert(id.to_owned());
+        Ok(None)
     }
 
     fn place_key(&mut self, session: &mut Session, topic: &str, count: u32, key: &[u8], origin: Origin) -> i32 {
@@ -350,6 +361,10 @@ impl Sender {
             Failure::Interrupted { signal, so_far: why } => Failure::Interrupted { signal, so_far: format!("{why}; {so_far}") },
             other => other,
         })?;
+        if !self.left_out.is_empty() {
+            let (topics, sent) = (count(self.left_out.len(), "topic"), count(self.sent.records as usize, "other record"));
+            return Err(Failure::Failed(format!("the records of {topics} were left out; {sent} sent, which must not be sent again")));
+        }
         printed
     }
 

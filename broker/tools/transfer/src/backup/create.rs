@@ -102,6 +102,10 @@ pub fn create(
     checks::rights(cluster, "the cluster", checks::TO_READ, is_named.then_some(&names))?;
     let importing = closed_topics::importing(cluster, &is_chosen)?.unwrap_or_default();
     if !importing.is_empty() {
+        // An empty backup would count for `--keep`, and so take the place of a good one.
+        if names.iter().all(|name| importing.contains(name)) {
+            return Err(crate::refusal("all topics are being imported, as on a standby: back up the cluster that they come from".into()));
+        }
         note!("left out, because they are being imported: {}", some_of(&Vec::from_iter(&importing)));
     }
     let is_wanted = |name: &str| is_chosen(name) && !importing.contains(name);

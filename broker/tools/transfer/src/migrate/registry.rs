@@ -195,11 +195,12 @@ fn remove_surplus(target: &mut Cluster, source: &Contents) -> Result<(), SchemaE
         dump.versions.into_iter().filter(|version| dump.status.mode == Mode::Import && ids.get(&version.key()) != Some(&version.id));
     for version in references_first(surplus.collect()).iter().rev() {
         let number = Version::Number(version.version);
+        let (name, id) = (version_name(&version.subject, version.version), version.id);
         if !version.is_deleted {
+            note!("{}", harmless(&format!("deleting {name}, which the source lacks; here it was id {id}: {}", version.schema.text)));
             target.schemas().delete_version(&version.subject, number, false)?;
         }
         if ids.contains_key(&version.key()) {
-            let (name, id) = (version_name(&version.subject, version.version), version.id);
             note!("{}", harmless(&format!("{name} is another schema on the source; here it was id {id}: {}", version.schema.text)));
             target.schemas().delete_version(&version.subject, number, true)?;
         }

@@ -124,7 +124,9 @@ impl Slot {
                 decide_streams(ctx, group, &mut draft, request).map(|then| (draft.change, then))
             }
             // An import gives a streams group only offsets, which makes it an empty classic group.
-            Some(group) if is_heartbeat && group.classic().is_some_and(|group| group.is(ClassicState::Empty)) && !request.creates_roster() => {
+            Some(group)
+                if is_heartbeat && group.classic().is_some_and(|group| group.is(ClassicState::Empty)) && !request.creates_roster() =>
+            {
                 wrong_kind(id, request).map_err(|Refusal(_, why)| Refusal(ctx.cluster.error_of_stranger(), why))
             }
             Some(_) => wrong_kind(id, request),

@@ -47,13 +47,14 @@ impl Cutback {
     }
 
     /// Returns the number of records.
-    fn keep(&self, standby: &mut Cluster, node: i32) -> Result<u64, ClientError> {
+    fn keep(&self, standby: &mut Cluster, node: i32, with_markers: bool) -> Result<u64, ClientError> {
         let from = self.aborted.values().copied().fold(self.cut.offset, i64::min);
         let (mut file, mut records) = (BytesMut::new(), 0);
         let mut reader = Reader::new(&self.partition, from, self.end);
         loop {
             let batch = reader.next(standby)?;
-            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| self.is_kept(header)) {
+            let is_kept = |header: &BatchHeader| self.is_kept(header) && (with_markers || !header.attributes.is_control());
+            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| is_kept(header)) {
                 file.extend_from_slice(bytes);
                 records += if header.attributes.is_control() { 0 } else { header.record_count as u64 };
             }
@@ -76,12 +77,12 @@ pub(super) fn lines(all: &[Cutback]) -> Vec<String> {
 }
 
 /// Writes the records to `lost/tails/`, and says where they are if there are any.
-pub(super) fn keep(standby: &mut Cluster, all: &[Cutback]) -> Outcome<Option<String>> {
+pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], with_markers: bool) -> Outcome<Option<String>> {
     let brokers = topics::all(standby).on_target()?.brokers;
     let Some(keeper) = brokers.first() else {
         return Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target();
     };
-    let records = all.iter().map(|one| one.keep(standby, keeper.id)).sum::<Result<u64, _>>().on_target()?;
+    let records = all.iter().map(|one| one.keep(standby, keeper.id, with_markers)).sum::<Result<u64, _>>().on_target()?;
     let place = format!("lost/tails/ of node {} ({})", keeper.id, keeper.host);
     Ok((records > 0).then(|| format!("{place} has {}, which `coreline log lost DATA_DIR` prints there", count(records as usize, "record"))))
 }

@@ -14,14 +14,15 @@ use coreline_reports::schema::contents::Contents;
 use coreline_text::dates::show_time;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
-use coreline_wire::TopicPartition;
+use coreline_wire::message::deleted_topics::Request::UndeleteBesideConsumers;
 use coreline_wire::message::import::{ClosedTopic, Control, LogState, Part, Purpose, Run};
 use coreline_wire::message::standby::{Cut, Request};
 use coreline_wire::record::control::EndTransactionMarker;
+use coreline_wire::{TopicId, TopicPartition};
 
 use super::cutback::{self, Cutback, Reader};
 use super::point::Point;
-use super::{Options, Report, Step, site};
+use super::{Options, Report, Step, site, upkeep};
 use crate::import::{self, Ending, Importer};
 use crate::migrate::memo::{self, Memo};
 use crate::migrate::trouble::{OnSide, Outcome, Trouble};
@@ -47,7 +48,8 @@ pub(super) fn run(args: &Options, from: &Settings, mut target: Cluster, own: &Cl
         return Err(Trouble::failed(why));
     }
     if args.copy.dry_run {
-        let plan = Plan::make(target, own)?;
+        let mut plan = Plan::make(target, own)?;
+        plan.warnings.extend(replaced(target)?.iter().map(|(copy, _)| going_back(copy)));
         return Ok(Report {
             status: "would be promoted",
             tails: plan.cutbacks.iter().map(Cutback::tail).collect(),
@@ -55,9 +57,16 @@ pub(super) fn run(args: &Options, from: &Settings, mut target: Cluster, own: &Cl
         });
     }
     let own = site::seize(target, Some(Step::Failover))?;
+    site::logs(target, own.state.run, std::slice::from_ref(&own)).on_target()?;
+    for (copy, earlier) in replaced(target)? {
+        note!("warning: {}", harmless(&going_back(&copy)));
+        upkeep::keep_for_long(target, &[&copy]).on_target()?;
+        target.deleted_topics(&UndeleteBesideConsumers(earlier, copy.name, true)).on_target()?;
+    }
     let (run, plan) = (own.state.run, Plan::make(target, &own)?);
     plan.lines(&memo).iter().for_each(|line| note!("{}", harmless(line)));
-    let kept = cutback::keep(target, &plan.cutbacks)?;
+    // Without their markers, `log lost` does not take the parts of transactions for whole ones.
+    let kept = cutback::keep(target, &plan.cutbacks, false)?;
     for copy in &plan.copies {
         if !cutback::cut(target, run, copy, &plan.cutbacks)? {
             note!(
@@ -87,6 +96,21 @@ pub(super) fn run(args: &Options, from: &Settings, mut target: Cluster, own: &Cl
     Ok(Report { status: "promoted", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps: steps.collect() })
 }
 
+/// The copies that have taken the name of another topic since the recovery point, as after a shrink, each with that topic. They may have
+/// only their first records.
+fn replaced(target: &mut Cluster) -> Outcome<Vec<(ClosedTopic, TopicId)>> {
+    let (ends, kept) = (Point::read(target)?.unwrap_or_default().ends, upkeep::kept(target).on_target()?);
+    let earlier = |copy: ClosedTopic| ends.get(&copy.name).filter(|(id, _)| kept.contains(id)).map(|(id, _)| (copy, *id));
+    Ok(site::copies(target).on_target()?.into_iter().filter_map(earlier).collect())
+}
+
+fn going_back(copy: &ClosedTopic) -> String {
+    format!(
+        "topic '{}' was shrunk or replaced after the recovery point; the earlier topic takes the place of its unfinished copy",
+        copy.name
+    )
+}
+
 /// Ends the standby. Its registry gets this mode, and ids far above the source's.
 pub(super) fn open(standby: &mut Cluster, run: Run, mode: Mode) -> Outcome<()> {
     if standby.has_schemas().on_target()? {
@@ -109,9 +133,7 @@ fn check_lost(from: &Settings, own: &ClosedTopic) -> Outcome<()> {
             let is_whole = survey::out_of_sync(&metadata, |_| true).is_none();
             // After a promotion that has ended early, the operator may want either site.
             if is_source && is_whole && theirs.is_none() && site::role(own).step != Some(Step::Failover) {
-                return Err(
-                    crate::refusal("the source is running and in sync; promote without --source-lost, which loses nothing".into()).into()
-                );
+                return Err(crate::refusal("the source is running; promote without --source-lost, which loses nothing".into()).into());
             }
             Ok(())
         }

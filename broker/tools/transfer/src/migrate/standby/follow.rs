@@ -10,7 +10,7 @@ use coreline_reports::failure::Failure;
 use coreline_reports::interrupt;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{ClosedTopic, Run};
-use coreline_wire::message::standby::Claim;
+use coreline_wire::message::standby::{Claim, TOPIC};
 
 use super::{Options, site};
 use crate::migrate::memo::Memo;
@@ -36,6 +36,8 @@ enum Move<'a> {
         own: &'a ClosedTopic,
         is_reversed: bool,
     },
+    /// Tell this standby that its source is one too.
+    Unserved(&'a ClosedTopic),
     Wait(&'static str),
 }
 
@@ -61,6 +63,7 @@ impl Watch {
                 return Move::Wait("both clusters take writes: make one of them the standby with `coreline standby rejoin`");
             }
             (None, None) => return Move::Found,
+            (Some(here), Some(there)) if site::role(here).step.or(site::role(there).step).is_none() => return Move::Unserved(here),
             (Some(_), Some(_)) => return Move::Wait("neither cluster takes writes until `coreline standby promote` has ended"),
             (Some(own), None) => (own, false),
             (None, Some(own)) => (own, true),
@@ -113,6 +116,7 @@ pub fn follow(args: &Options, from: Settings, to: Settings) -> Result<(), Failur
         has_reached_both |= seen.is_ok();
         let outcome = seen.and_then(|(ours, theirs)| match watch.decide(ours.as_ref(), theirs.as_ref(), Instant::now()) {
             Move::Wait(why) => Err(Trouble::Passing(why.to_owned())),
+            Move::Unserved(own) => site::tell_refusal(&mut site::connect(&here.settings).on_target()?, own, unserved()),
             Move::Found => copy(args, (&there.settings, &here.settings, false), None, &mut watch),
             Move::Copy { own, is_reversed: false } => copy(args, (&there.settings, &here.settings, false), Some(own), &mut watch),
             Move::Copy { own, is_reversed: true } => copy(args, (&here.settings, &there.settings, true), Some(own), &mut watch),
@@ -135,6 +139,10 @@ pub fn follow(args: &Options, from: Settings, to: Settings) -> Result<(), Failur
         }
     }
     Ok(())
+}
+
+fn unserved() -> Trouble {
+    Trouble::failed("the source is a standby too: run `coreline standby rejoin` and `follow` with the live site as --from")
 }
 
 /// Copies until a signal comes, or until something has to be looked at anew.
@@ -165,8 +173,10 @@ fn copy(
     note!("copying from {} to {}", from.brokers.join(","), to.brokers.join(","));
     let mut migration = site::start(args, clusters, &own)?;
     let trouble = loop {
-        if let Err(trouble) = migration.tick() {
-            break trouble;
+        match migration.tick() {
+            Err(trouble) => break trouble,
+            Ok(_) if migration.survey.source.topic(TOPIC).is_some() => break unserved(),
+            Ok(_) => {}
         }
     };
     match &trouble {
@@ -227,7 +237,8 @@ mod tests {
         left.state.note = Memo::default().note();
         assert_eq!(watch.decide(None, None, now), Move::Found);
         assert_eq!(watch.decide(Some(&left), None, now), Move::Copy { own: &left, is_reversed: false });
-        assert!(matches!(watch.decide(Some(&left), Some(&left), now), Move::Wait(_)));
+        assert_eq!(watch.decide(Some(&left), Some(&left), now), Move::Unserved(&left));
+        assert!(matches!(watch.decide(Some(&left), Some(&own(0, None, Some(Step::Switch))), now), Move::Wait(_)));
         assert_eq!(watch.decide(None, Some(&left), now), Move::Copy { own: &left, is_reversed: true });
         assert!(matches!(watch.decide(None, None, now), Move::Wait(_)));
     }

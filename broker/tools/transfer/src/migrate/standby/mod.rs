@@ -138,7 +138,8 @@ pub fn status(to: Settings) -> Result<Status, Failure> {
 pub fn promote(args: &Options, from: impl FnOnce(&[String]) -> Result<Settings, Failure>, to: Settings) -> Result<Report, Failure> {
     let mut target = site::connect(&to).on_target()?;
     let own = site::own_topic(&mut target).on_target()?;
-    let own = own.ok_or_else(|| crate::refusal("this cluster is no standby: --brokers must name the site that is to take over".into()))?;
+    let own =
+        own.ok_or_else(|| crate::refusal("this cluster is live already: --brokers must name the site that is to take over".into()))?;
     let from = Settings { stop: to.stop.clone(), ..from(&Memo::of(&own).from)? };
     interruptible(
         &to,

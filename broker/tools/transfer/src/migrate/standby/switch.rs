@@ -112,7 +112,7 @@ fn catch_up(migration: &mut Migration<'_>) -> Outcome<()> {
     let began_ms = now_ms();
     loop {
         migration.tick()?;
-        // The members that a queue had here before the last switch expire by themselves.
+        // A group whose coordinator is loading takes its offsets later.
         if migration.mirror.refused.is_empty() {
             migration.check_whole()?;
             if migration.point_ms() >= began_ms

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use coreline_client::configs::{self, Resource};
 use coreline_client::metadata::Topic;
 use coreline_client::{ClientError, Cluster, To, topic_name};
 use coreline_reports::{now_ms, rights};
@@ -35,6 +36,9 @@ use crate::{AT_ONCE, rules, settings};
 
 /// A recovery point that is older than this and three of its intervals holds the standby up.
 const POINT_AGE_MAX_MS: i64 = 60_000;
+/// How long a standby keeps a deleted copy that may be the only one.
+const KEPT_MS: i64 = 86_400_000;
+const KEPT_KEY: &str = "file.delete.delay.ms";
 
 /// Rules come first, so that no record is readable without them.
 pub(in crate::migrate) const CHORES: &[Chore] = &[
@@ -148,6 +152,12 @@ impl Migration<'_> {
         site::check_source(&self.upkeep().own, &survey)?;
         let mut gone = Vec::from_iter(survey.gone.iter().filter_map(|name| survey.closed.get(name)));
         gone.retain(|copy| !Memo::of(copy).is_undeleted);
+        // A source that was started on older data also lacks topics. Only one that lists a deletion has surely made it.
+        let can_list = self.upkeep().has_capable_source && !gone.is_empty();
+        let listed = if can_list { kept(&mut self.clusters.source).on_source()? } else { BTreeSet::new() };
+        if self.copier.board().tracks.values().any(|track| track.stopped.is_some() && !track.is_gone) {
+            gone.retain(|copy| listed.contains(&copy.id) || survey.source.topic(&copy.name).is_some());
+        }
         for some in gone.chunks(AT_ONCE) {
             let deleted = deleted_everywhere(&mut self.clusters.source, &survey, some).on_source()?;
             site::check_source(&self.upkeep().own.clone(), &self.clusters.survey()?)?;
@@ -157,6 +167,11 @@ impl Migration<'_> {
                 self.meter.end();
                 note!("deleting topic '{}', as the source has; `coreline topic undelete` brings it back", harmless(&copy.name));
             }
+            // After a shrink, the old copy is the only whole one until a recovery point has the new one.
+            let is_replaced = |copy: &ClosedTopic| survey.source.topic(&copy.name).is_some();
+            self.upkeep().pending.take_if(|_| deleted.iter().any(|copy| is_replaced(copy)));
+            let needed = Vec::from_iter(deleted.iter().copied().filter(|copy| is_replaced(copy) || !listed.contains(&copy.id)));
+            keep_for_long(&mut self.clusters.target, &needed).on_target()?;
             delete(&mut self.clusters.target, &deleted).on_target()?;
         }
         if !gone.is_empty() {
@@ -312,7 +327,20 @@ fn deleted_everywhere<'a>(source: &mut Cluster, survey: &Survey, copies: &[&'a C
     Ok(deleted)
 }
 
-fn delete(target: &mut Cluster, copies: &[&ClosedTopic]) -> Result<(), ClientError> {
+/// The deleted topics that can be brought back.
+pub(super) fn kept(cluster: &mut Cluster) -> Result<BTreeSet<TopicId>, ClientError> {
+    Ok(cluster.deleted_topics(&deleted_topics::Request::List)?.iter().map(|topic| topic.id).collect())
+}
+
+/// Comes before the deletion of these copies.
+pub(super) fn keep_for_long(target: &mut Cluster, copies: &[&ClosedTopic]) -> Result<(), ClientError> {
+    let mut brief = settings::read(target, &Vec::from_iter(copies.iter().map(|copy| copy.name.clone())))?;
+    brief.retain(|_, settings| settings.get(KEPT_KEY).and_then(|ms| ms.parse().ok()).is_none_or(|ms: i64| ms < KEPT_MS));
+    let topics = Vec::from_iter(brief.into_keys().map(Resource::Topic));
+    configs::alter_each(target, &topics, &[(KEPT_KEY.to_owned(), Some(KEPT_MS.to_string()))], false).into_iter().collect()
+}
+
+pub(super) fn delete(target: &mut Cluster, copies: &[&ClosedTopic]) -> Result<(), ClientError> {
     if copies.is_empty() {
         return Ok(());
     }
@@ -327,8 +355,7 @@ fn delete(target: &mut Cluster, copies: &[&ClosedTopic]) -> Result<(), ClientErr
 
 /// Brings back those of the source's topics that the standby keeps as deleted ones, under their present names. True if there were any.
 pub(super) fn undelete(target: &mut Cluster, missing: &[&Topic]) -> Result<bool, ClientError> {
-    let kept = if missing.is_empty() { Vec::new() } else { target.deleted_topics(&deleted_topics::Request::List)? };
-    let kept = BTreeSet::from_iter(kept.iter().map(|topic| topic.id));
+    let kept = if missing.is_empty() { BTreeSet::new() } else { kept(target)? };
     let mut has_any = false;
     for topic in missing.iter().filter(|topic| kept.contains(&id_of(topic))) {
         note!("undeleting topic '{}', which the source has", harmless(&topic.name));
