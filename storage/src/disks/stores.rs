@@ -17,9 +17,11 @@ use super::{NodeDisks, Trouble, stats};
 use crate::cleaner::setbacks::Setback;
 use crate::config::{LogConfig, StoreConfig};
 use crate::data_dir::JournalId;
+use crate::data_dir::tails::Tail;
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
-use crate::log::{Log, ReadError};
+
+use crate::log::{KeepError, Log, ReadError};
 use crate::store::{Store, StoreStats};
 
 /// Methods with the names of those of [`Store`] do the same, on the partition's disk. Clones share it.
@@ -348,5 +350,11 @@ impl<D: Disk> Stores<D> {
     /// Of all disks together.
     pub fn stats(&self) -> StoreStats {
         self.each().skip(1).map(|(_, store)| store.stats()).fold(self.first().stats(), stats::add)
+    }
+
+    /// Writes batches to `lost/tails/` of the first disk that works, unless that has them or would exceed `folder_bytes_max`.
+    pub async fn keep_batches(&self, topic: &str, tail: Tail, batches: &[u8], folder_bytes_max: u64) -> Result<(), KeepError> {
+        let works = |(disk, store): &(usize, &Store<D>)| self.node().volumes()[*disk].check().is_ok() && !store.logs().poison.is_poisoned();
+        self.each().find(works).ok_or(StorageError::Closed)?.1.logs().keep_batches(topic, tail, batches, folder_bytes_max).await
     }
 }

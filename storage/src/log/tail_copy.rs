@@ -6,9 +6,7 @@ use coreline_wire::ids::Offset;
 
 use super::Log;
 use super::shard_logs::ShardLogs;
-use crate::Store;
 use crate::data_dir::tails::{FIRST_WORDS, Tail};
-use crate::disks::Stores;
 use crate::error::{IoError, StorageError, StorageResult};
 use crate::io::{Disk, DiskFile, OpenMode, padded};
 
@@ -61,25 +59,21 @@ impl<D: Disk> Log<D> {
     }
 }
 
-impl<D: Disk> Stores<D> {
-    /// The same for batches that the caller has read, on the first disk that works.
-    pub async fn keep_batches(&self, topic: &str, tail: Tail, batches: &[u8], folder_bytes_max: u64) -> Result<(), KeepError> {
-        let works = |(disk, store): &(usize, &Store<D>)| self.node().volumes()[*disk].check().is_ok() && !store.logs().poison.is_poisoned();
-        let store = self.each().find(works).ok_or(StorageError::Closed)?.1.logs();
+impl<D: Disk> ShardLogs<D> {
+    /// The same for batches that the caller has read.
+    pub(crate) async fn keep_batches(&self, topic: &str, tail: Tail, batches: &[u8], folder_bytes_max: u64) -> Result<(), KeepError> {
         let fill = async |copy: &mut Writer<'_, D>| {
             for piece in batches.chunks(COPY_BYTES as usize) {
                 copy.add(piece).await?;
             }
             Ok(())
         };
-        if store.kept(tail).await?.is_none() {
-            store.keep(topic, tail, batches.len() as u64, folder_bytes_max, fill).await?;
+        if self.kept(tail).await?.is_none() {
+            self.keep(topic, tail, batches.len() as u64, folder_bytes_max, fill).await?;
         }
         Ok(())
     }
-}
 
-impl<D: Disk> ShardLogs<D> {
     /// The file, if the folder has it already.
     async fn kept(&self, tail: Tail) -> StorageResult<Option<PathBuf>> {
         if !self.volume.tails.has(&self.disk, &self.dir, tail).await? {

@@ -106,7 +106,7 @@ fn acknowledged(programs: &Programs, producer: &str) -> usize {
     programs.ledger().acknowledged.iter().filter(|value| value.starts_with(producer)).count()
 }
 
-/// Runs a promotion, and waits until each producer has written to the new site. Returns the longest time without an acknowledgement of each.
+/// Runs a promotion, and waits until each producer has written to the new site. Returns the longest time without an answer to each.
 fn switch(programs: &Programs, mut promote: Command) -> BTreeMap<String, Duration> {
     let promoting = std::thread::spawn(move || cli::feed(&mut promote, b"").ok());
     let mut seen = BTreeMap::from_iter(names(&["idempotent"]).into_iter().map(|name| (name, (0, Instant::now(), Duration::ZERO))));

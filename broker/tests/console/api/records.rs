@@ -58,7 +58,7 @@ fn keys_go_where_librdkafka_has_put_them() {
     let (node, caller) = start(&[]);
     node.run("topic create t -p 7", "");
     let keys = Vec::from_iter((0..20).map(|number| format!("account-{number}")));
-    node.run("produce t -K : --partitioner crc32", &String::from_iter(keys.iter().map(|key| format!("{key}:old\n"))));
+    node.run("produce t -K : --partitioner crc32", String::from_iter(keys.iter().map(|key| format!("{key}:old\n"))));
     let records = Vec::from_iter(keys.iter().map(|key| json!({ "key": key, "value": "new" })));
     let stored = caller.post("/topics/t?format=string", json!({ "records": records })).ok();
     let homes = Vec::from_iter(keys.iter().map(|key| crc32fast::hash(key.as_bytes()) % 7));

@@ -1,6 +1,6 @@
 //! Finds the offset at which a log of the old site parts from the live one, as a follower does with its leader (KIP-279).
 //!
-//! A promoted site writes in leader epochs far above those of its source, so an epoch belongs to one site. The last common batch is compared
+//! A promoted site writes in leader epochs far above those of its source, so an epoch belongs to one site. The last common batch is read
 //! all the same: a partition that both sites have added begins with epoch 0 on both. What cannot be shown to be common counts as different.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! `coreline standby`: a migration of the whole cluster that never ends, and whose direction can turn.
 //!
-//! The copier is the migration's. All state is on the standby: the note of its own topic has the [`Role`], and the last record of that topic
+//! The copier is the migration's. All state is on the standby: the note of its own topic has the [`Role`], and its last record
 //! has the recovery point. `coreline_wire::message::standby` says what the brokers do.
 //!
 //! | file | owns |
