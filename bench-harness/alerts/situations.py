@@ -13,7 +13,8 @@ from pathlib import Path
 from confluent_kafka import AcknowledgeType, ShareConsumer
 
 from alerts.site import WATCH_TOPIC, Site, Trial
-from rig.stage import HOST, TrialError, free_port, run
+from rig import coreline
+from rig.stage import TrialError, free_port, run
 from sick.faults import PTRACE_DETACH, PTRACE_INTERRUPT, PTRACE_SEIZE
 
 ALL: dict[Trial, list[str]] = {}
@@ -56,15 +57,14 @@ def lost_source(site: Site) -> None:
     """the source of a standby dies"""
     site.start(1)
     site.scrape()
-    port, coreline = free_port(), site.stage.coreline
-    options = ["--shards=1", "--data-dir=data", "--set=console.listen=off"]
-    options += [f"--listen={HOST}:{port}", f"--admin-listen={HOST}:{free_port()}"]
-    source = site.stage.start("source", port, [coreline, "serve", *options])
-    source.until("its start", lambda: run([coreline, "topic", "list", "-b", source.address], (0, 1)), 0.3)
-    follow = subprocess.Popen([coreline, "standby", "follow", "--from", source.address, "-b", site.bootstrap])
+    source = coreline.start(site.stage, "source", "shards=1", has_console=False)
+    sites = ["--from", source.address, "-b", site.bootstrap]
+    follow = subprocess.Popen([site.stage.coreline, "standby", "follow", *sites])
     site.cleanup.callback(follow.wait)
     site.cleanup.callback(follow.kill)
-    site.until("the copy", lambda: "at most" in site.ask("standby status", (0, 1)), lambda: time.sleep(1))
+    site.until(
+        "the copy", lambda: "at most" in site.ask("standby status", (0, 1)), lambda: time.sleep(1)
+    )
     source.process.kill()
     site.fires("StandbyBehind")
 
