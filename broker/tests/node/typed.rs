@@ -83,9 +83,9 @@ fn every_example_of_the_help_works_as_typed() {
     // `dev` runs until it is stopped: see `dev.rs`. `ready` needs the admin listener: see `tests/console`.
     let is_elsewhere = |command: &str| {
         ["cluster recover", "dev", "ready"].contains(&command)
-            || ["token ", "transaction ", "tier "].iter().any(|of| command.starts_with(of))
+            || ["token ", "transaction ", "tier ", "standby "].iter().any(|of| command.starts_with(of))
     };
-    // A migration needs a second cluster, and giving up a disk a second disk: see `tests/cluster`.
+    // A migration and a standby need a second cluster, and giving up a disk a second disk: see `tests/cluster`.
     for (command, lines) in EXAMPLES.iter().filter(|(command, _)| !is_elsewhere(command) && !["migrate", "log give-up"].contains(command)) {
         if command.starts_with("log ")
             && let Some(broker) = typist.broker.take()
