@@ -1,8 +1,10 @@
 //! Switches, promotions after a loss, and rejoins, each with a known outcome.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use coreline_testkit::waiting::wait_until;
 use coreline_testkit::{cli, dir};
 
 use super::Site;
@@ -113,6 +115,28 @@ fn a_second_standby_says_that_a_switch_has_left_it_behind() {
     north.says("standby status", "held up: the source is a standby too");
     east.feed(&format!("backup create {}", east.home.path().join("backups").display()), "").fails(1, "as on a standby");
     north.rejoin(&west).ok();
+}
+
+#[test]
+fn a_rejoin_finds_a_transaction_that_compaction_has_forgotten_and_a_deleted_topic_whose_name_is_taken() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create state -c cleanup.policy=compact -c segment.ms=200 -c min.cleanable.dirty.ratio=0");
+    east.ok("produce remade --create -v common");
+    let mut application = east.transactor("application", false);
+    application.write_record("state", 0, Some("key"), Some("committed")).unwrap();
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    west.fail_over().ok();
+    drop(follow);
+    application.end(true).unwrap();
+    wait_until("compaction to remove the aborted record", || {
+        west.ok("produce state -k other -v other");
+        !west.ok("consume state -e --isolation uncommitted").contains("committed")
+    });
+    ["produce remade -v deleted", "topic delete remade", "produce remade --create -v new"].into_iter().for_each(|line| drop(east.ok(line)));
+    east.rejoin(&west).ok();
+    assert_eq!(BTreeSet::from_iter(east.lost_values()), BTreeSet::from(["committed", "deleted", "new"].map(str::to_owned)));
+    assert_eq!(east.ok("consume remade -e"), "common\n");
 }
 
 #[test]

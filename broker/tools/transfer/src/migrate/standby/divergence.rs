@@ -12,7 +12,7 @@ use coreline_wire::message::standby::Cut;
 use coreline_wire::{TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::cutback::Cutback;
+use super::cutback::{Cutback, Reader};
 use crate::compaction::is_same;
 use crate::migrate::copier::first_batch;
 use crate::migrate::survey::{Clusters, LATER_EPOCHS};
@@ -23,6 +23,7 @@ use crate::topics::epoch_ends;
 pub(super) struct Live {
     pub(super) offsets: Range<i64>,
     pub(super) leader_epoch: i32,
+    pub(super) is_compacted: bool,
 }
 
 /// How a log of the old site relates to the live one.
@@ -62,13 +63,28 @@ pub(super) fn find(
     }
     let next = Some(from.max(live.offsets.start)).filter(|next| *next < live.offsets.end);
     let next = next.map(|next| first_batch(None, &mut clusters.source, partition, next)).transpose().on_source()?.flatten();
-    // A promotion puts its markers right behind what it has kept.
-    if next.is_some_and(|next| next.attributes.is_control()) && common_end.is_some() {
+    // A promotion aborts what is open, with markers right behind what it has kept. Compaction then forgets those transactions.
+    if live.is_compacted && common_end.is_some() {
+        cutback.aborted = open_transactions(&mut clusters.target, partition, ours.start..from).on_target()?;
+    } else if next.is_some_and(|next| next.attributes.is_control()) && common_end.is_some() {
         let position = Position { topic_id: Uuid::from_bytes(id.0), ..Position::new(partition.clone(), from) };
         cutback.aborted = clusters.source.aborted_at(&position).on_source()?.into_iter().filter(|(_, first)| *first < from).collect();
     }
     // A replica tells the void batches from their successors by the epoch.
     Ok(Divergence { cutback: Some(cutback), can_go_on: next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) > last_epoch })
+}
+
+/// By producer id, the first offsets of the transactions that have no marker in this part of a log.
+fn open_transactions(cluster: &mut Cluster, partition: &Partition, offsets: Range<i64>) -> Result<BTreeMap<i64, i64>, ClientError> {
+    let (mut reader, mut open) = (Reader::new(partition, offsets.start, offsets.end), BTreeMap::new());
+    while let Some((header, _)) = reader.next(cluster)? {
+        if header.attributes.is_control() {
+            open.remove(&header.producer_id);
+        } else if header.attributes.is_transactional() && header.record_count > 0 {
+            open.entry(header.producer_id).or_insert(header.base_offset);
+        }
+    }
+    Ok(open)
 }
 
 /// The offset up to which both logs are the same; `None` if no batch is known to be in both.

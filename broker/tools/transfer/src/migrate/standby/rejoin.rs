@@ -89,9 +89,7 @@ fn cut_back(
     site::lock_schemas(&mut clusters.target)?;
     site::logs(&mut clusters.target, run, std::slice::from_ref(own)).on_target()?;
     // A topic that was deleted only here may still have records that the source lacks.
-    let survey = clusters.survey()?;
-    let missing = Vec::from_iter(survey.source.topics.iter().filter(|topic| !topic.internal && survey.target.topic(&topic.name).is_none()));
-    upkeep::undelete(&mut clusters.target, &missing).on_target()?;
+    undelete(clusters)?;
     let copies = site::copies(&mut clusters.target).on_target()?;
     site::logs(&mut clusters.target, run, &copies).on_target()?;
     let deadline = Instant::now() + clusters.target.timeout();
@@ -115,10 +113,24 @@ fn cut_back(
         }
         target.import_control(&Control::Cancel { run, topics: vec![copy.id] }).on_target()?;
     }
+    // Such a topic may have got its name back only now.
+    if undelete(clusters)? {
+        let (mut rest, more) = cut_back(clusters, own, lines)?;
+        rest.cutbacks.extend(plan.cutbacks);
+        return Ok((rest, [kept, more].into_iter().flatten().reduce(|kept, more| format!("{kept}; besides those, {more}"))));
+    }
+    let target = &mut clusters.target;
     // What both sites have was whole when the live one was promoted.
     plan.common.groups = groups::stored(target, |topic| plan.common.ends.contains_key(topic)).on_target()?;
     plan.common.write(target, own)?;
     Ok((plan, kept))
+}
+
+/// Brings back the source's topics that are deleted here, where their names are free. True if there were any.
+fn undelete(clusters: &mut Clusters) -> Outcome<bool> {
+    let survey = clusters.survey()?;
+    let missing = Vec::from_iter(survey.source.topics.iter().filter(|topic| !topic.internal && survey.target.topic(&topic.name).is_none()));
+    upkeep::undelete(&mut clusters.target, &missing).on_target()
 }
 
 impl Plan {
@@ -145,7 +157,8 @@ impl Plan {
                 clusters.go_on()?;
                 let ours = our_offsets[&partition].clone();
                 let live = live(topic).and_then(|theirs| theirs.partitions.get(partition.1 as usize));
-                let live = live.map(|p| Live { offsets: their_offsets[&partition].clone(), leader_epoch: p.leader_epoch });
+                let is_compacted = their_settings.get(&topic.name).is_some_and(settings::Settings::is_compacted);
+                let live = live.map(|p| Live { offsets: their_offsets[&partition].clone(), leader_epoch: p.leader_epoch, is_compacted });
                 // Records that were deleted only here would be missing after the next promotion.
                 let lacking =
                     live.as_ref().map(|live| live.offsets.start..ours.start.min(live.offsets.end)).filter(|range| !range.is_empty());
