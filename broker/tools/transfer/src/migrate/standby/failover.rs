@@ -56,6 +56,18 @@ pub(super) fn run(args: &Options, from: &Settings, mut target: Cluster, own: &Cl
             steps: plan.lines(&memo),
         });
     }
+    let ids = |target: &mut Cluster| site::copies(target).map(|copies| Vec::from_iter(copies.iter().map(|copy| copy.id))).on_target();
+    loop {
+        let before = ids(target)?;
+        match execute(args, target, &memo) {
+            // A deletion that `follow` has sent belongs to no run, so it can arrive after the standby is taken.
+            Err(_) if site::own_topic(target).on_target()?.is_some() && ids(target)? != before => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report> {
     let own = site::seize(target, Some(Step::Failover))?;
     site::logs(target, own.state.run, std::slice::from_ref(&own)).on_target()?;
     for (copy, earlier) in replaced(target)? {
@@ -64,7 +76,7 @@ pub(super) fn run(args: &Options, from: &Settings, mut target: Cluster, own: &Cl
         target.deleted_topics(&UndeleteBesideConsumers(earlier, copy.name, true)).on_target()?;
     }
     let (run, plan) = (own.state.run, Plan::make(target, &own)?);
-    plan.lines(&memo).iter().for_each(|line| note!("{}", harmless(line)));
+    plan.lines(memo).iter().for_each(|line| note!("{}", harmless(line)));
     // Without their markers, `log lost` does not take the parts of transactions for whole ones.
     let kept = cutback::keep(target, &plan.cutbacks, false)?;
     for copy in &plan.copies {
