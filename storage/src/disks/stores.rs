@@ -20,7 +20,6 @@ use crate::data_dir::JournalId;
 use crate::data_dir::tails::Tail;
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
-
 use crate::log::{KeepError, Log, ReadError};
 use crate::store::{Store, StoreStats};
 
