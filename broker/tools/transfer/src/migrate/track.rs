@@ -28,6 +28,8 @@ pub(super) struct Track {
     pub(super) caught_up_ms: i64,
     /// Counts the fetches whose gaps may have held a tombstone. A comparison settles them.
     pub(super) doubts: u64,
+    /// When it last got a part of the log that the source has compacted; 0 for never.
+    pub(super) gap_ms: i64,
     /// The topic's note tells of the doubts, so they outlast this command. Until then no gap is passed.
     pub(super) is_doubt_noted: bool,
     /// The first offset of an open transaction whose marker the source may have removed. The copy cannot go on from here.
@@ -96,8 +98,10 @@ impl Track {
         if chunk.batches.is_empty() && chunk.next_offset < chunk.high_watermark {
             return Step::Rest;
         }
+        let has_gaps = has_gaps(chunk);
+        self.gap_ms = if has_gaps { now_ms } else { self.gap_ms };
         // Nothing that was removed ahead of the first fetch can concern a record of the copy.
-        let passes_gap = copy.end > 0 && has_gaps(chunk);
+        let passes_gap = copy.end > 0 && has_gaps;
         self.doubts += u64::from(passes_gap);
         if passes_gap && !self.is_doubt_noted {
             return Step::Rest;

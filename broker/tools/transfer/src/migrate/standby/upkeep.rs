@@ -255,6 +255,8 @@ impl Migration<'_> {
             upkeep.pending = taken.ok();
         }
         let board = copier.board();
+        // The source may have removed a record from before the point for the sake of a later one, which a promotion would cut.
+        upkeep.pending.take_if(|point| board.tracks.values().any(|track| track.gap_ms >= point.time_ms));
         let is_reached = |point: &mut Point| {
             point.logs().all(|(name, id, index, end)| {
                 match board.tracks.get(&(name.clone(), index)).filter(|track| track.address.topic == id) {
