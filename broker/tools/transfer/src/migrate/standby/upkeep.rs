@@ -342,7 +342,7 @@ pub(super) fn keep_for_long(target: &mut Cluster, copies: &[&ClosedTopic]) -> Re
     configs::alter_each(target, &topics, &[(KEPT_KEY.to_owned(), Some(KEPT_MS.to_string()))], false).into_iter().collect()
 }
 
-pub(super) fn delete(target: &mut Cluster, copies: &[&ClosedTopic]) -> Result<(), ClientError> {
+fn delete(target: &mut Cluster, copies: &[&ClosedTopic]) -> Result<(), ClientError> {
     if copies.is_empty() {
         return Ok(());
     }
