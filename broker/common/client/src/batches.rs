@@ -157,7 +157,7 @@ impl Cluster {
         self.insist(node, position, RESPONSE_BYTES)
     }
 
-    /// The aborted transactions that are open at this position, each with its producer id and its first offset.
+    /// The aborted transaction of the batch at this position, and perhaps others that are open there: producer ids and first offsets.
     pub fn aborted_at(&mut self, position: &Position) -> Result<Vec<(i64, i64)>, ClientError> {
         self.retry(|cluster| {
             let node = cluster.by_leader(std::slice::from_ref(&position.partition))?.into_keys().next().unwrap_or(-1);

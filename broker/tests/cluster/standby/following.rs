@@ -1,6 +1,7 @@
 //! What a standby follows, what it refuses, and what it says about itself.
 
 use std::fs;
+use std::process::Command;
 
 use coreline_testkit::waiting::{wait_for, wait_until};
 use coreline_testkit::{PATIENCE, http};
@@ -130,6 +131,27 @@ fn a_second_instance_takes_over_and_a_lost_or_new_source_is_named_and_changes_no
     west.says("standby status", "the source is not the cluster that this standby has copied");
     assert_eq!(west.ok("consume t -e"), "one\ntwo\n");
     assert!(west.ok("quota list").contains("slow") && !west.ok("topic list").contains("other"));
+}
+
+#[test]
+fn a_source_that_starts_on_older_data_takes_no_copy_along() {
+    let (mut east, west) = (Site::start(1), Site::start(1));
+    east.ok("produce old --create -v one");
+    let follow = west.follow(&east, QUICK);
+    west.catch_up();
+    let (data, snapshot) = (east.cluster.data_dir(0), east.home.path().join("snapshot"));
+    east.cluster.stop(0);
+    assert!(Command::new("cp").arg("-a").args([&data, &snapshot]).status().unwrap().success());
+    east.revive();
+    east.ok("produce young --create -v two");
+    west.says("consume young -e", "two");
+    east.cluster.stop(0);
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&snapshot, &data)).unwrap();
+    east.revive();
+    follow.says("deleting topic 'young'");
+    west.says("topic list --deleted", " h\n");
+    west.ok("topic undelete young");
+    west.says("consume young -e", "two");
 }
 
 #[test]

@@ -34,8 +34,13 @@ impl Site {
     fn start(nodes: usize) -> Site {
         let (mut cluster, home) = (Cluster::empty(CORELINE), coreline_testkit::dir());
         let store = format!("remote.log.storage.url={}", home.path().display());
-        let settings =
-            [&store, "remote.log.storage.system.enable=true", "transaction.state.log.num.partitions=3", "log.cleaner.backoff.ms=100"];
+        let settings = [
+            &store,
+            "remote.log.storage.system.enable=true",
+            "transaction.state.log.num.partitions=3",
+            "log.cleaner.backoff.ms=100",
+            "remote.log.manager.task.interval.ms=200",
+        ];
         cluster.arguments = settings.iter().flat_map(|setting| ["--set", setting]).map(str::to_owned).collect();
         cluster.arguments.push("--cluster-id=c3RhbmRieS1jbHVzdGVyMQ".to_owned());
         match nodes {

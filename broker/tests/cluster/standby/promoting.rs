@@ -9,6 +9,7 @@ use coreline_testkit::{cli, dir};
 
 use super::Site;
 use crate::CORELINE;
+use crate::tier_trial::EARLIEST_LOCAL;
 
 #[test]
 fn the_drill_of_the_manual_works_from_start_to_end() {
@@ -137,6 +138,27 @@ fn a_rejoin_finds_a_transaction_that_compaction_has_forgotten_and_a_deleted_topi
     east.rejoin(&west).ok();
     assert_eq!(BTreeSet::from_iter(east.lost_values()), BTreeSet::from(["committed", "deleted", "new"].map(str::to_owned)));
     assert_eq!(east.ok("consume remade -e"), "common\n");
+}
+
+#[test]
+fn a_rejoin_finds_all_transactions_whose_aborts_are_in_the_tier() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t -c remote.storage.enable=true -c segment.ms=200 -c local.retention.ms=1");
+    let names = ["first", "second", "third"];
+    let mut applications = names.map(|name| east.transactor(name, false));
+    applications.iter_mut().zip(names).for_each(|(application, name)| _ = application.write("t", 0, name).unwrap());
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    west.fail_over().ok();
+    drop(follow);
+    applications.iter_mut().for_each(|application| application.end(true).unwrap());
+    let (mut client, partition) = (crate::schemas::connect(west.address()).unwrap(), ("t".to_owned(), 0));
+    wait_until("the markers to leave the disk", || {
+        west.ok("produce t -v later");
+        client.offsets_at(std::slice::from_ref(&partition), EARLIEST_LOCAL, false).unwrap()[&partition].offset > 2 * names.len() as i64
+    });
+    east.rejoin(&west).ok();
+    assert_eq!(east.lost_values(), names);
 }
 
 #[test]

@@ -67,11 +67,29 @@ pub(super) fn find(
     if live.is_compacted && common_end.is_some() {
         cutback.aborted = open_transactions(&mut clusters.target, partition, ours.start..from).on_target()?;
     } else if next.is_some_and(|next| next.attributes.is_control()) && common_end.is_some() {
-        let position = Position { topic_id: Uuid::from_bytes(id.0), ..Position::new(partition.clone(), from) };
-        cutback.aborted = clusters.source.aborted_at(&position).on_source()?.into_iter().filter(|(_, first)| *first < from).collect();
+        cutback.aborted = aborted_by_markers(&mut clusters.source, partition, id, from..live.offsets.end).on_source()?;
     }
     // A replica tells the void batches from their successors by the epoch.
     Ok(Divergence { cutback: Some(cutback), can_go_on: next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) > last_epoch })
+}
+
+/// By producer id, the first offsets of the transactions that began before these offsets, and that the markers at their start abort.
+fn aborted_by_markers(
+    cluster: &mut Cluster,
+    partition: &Partition,
+    id: TopicId,
+    offsets: Range<i64>,
+) -> Result<BTreeMap<i64, i64>, ClientError> {
+    let mut aborted = BTreeMap::new();
+    for offset in offsets.clone() {
+        let Some(marker) = first_batch(None, cluster, partition, offset)?.filter(|header| header.attributes.is_control()) else { break };
+        // An answer from the tier lists only the transactions of its own batches, so each marker may need its own question.
+        if !aborted.contains_key(&marker.producer_id) {
+            let position = Position { topic_id: Uuid::from_bytes(id.0), ..Position::new(partition.clone(), offset) };
+            aborted.extend(cluster.aborted_at(&position)?.into_iter().filter(|(_, first)| *first < offsets.start));
+        }
+    }
+    Ok(aborted)
 }
 
 /// By producer id, the first offsets of the transactions that have no marker in this part of a log.
