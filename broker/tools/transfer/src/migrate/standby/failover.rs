@@ -136,16 +136,22 @@ pub(super) fn open(standby: &mut Cluster, run: Run, mode: Mode) -> Outcome<()> {
 fn check_lost(from: &Settings, own: &ClosedTopic) -> Outcome<()> {
     let look = |mut source: Cluster| {
         source.set_timeout(source.timeout().min(std::time::Duration::from_secs(5)));
-        source.briefly(|source| Ok((source.metadata(Topics::All)?, survey::site(source)?.1, site::own_topic(source)?)))
+        source.briefly(|source| {
+            Ok((source.metadata(Topics::All)?, survey::site(source)?.1, site::own_topic(source)?, site::is_capable(source)?))
+        })
     };
     match site::connect(from).and_then(look).on_source() {
-        Ok((metadata, site, theirs)) => {
+        Ok((metadata, site, theirs, can_be_locked)) => {
             let is_source =
                 own.state.source == survey::label(&metadata, true) && site::role(own).site.is_none_or(|known| Some(known) == site);
             let is_whole = survey::out_of_sync(&metadata, |_| true).is_none();
             // After a promotion that has ended early, the operator may want either site.
             if is_source && is_whole && theirs.is_none() && site::role(own).step != Some(Step::Failover) {
-                return Err(crate::refusal("the source is running; promote without --source-lost, which loses nothing".into()).into());
+                let advice = match can_be_locked {
+                    true => "promote without --source-lost, which loses nothing",
+                    false => "stop its clients, wait until `coreline standby status` shows a newer recovery point, and then stop it",
+                };
+                return Err(crate::refusal(format!("the source is running; {advice}")).into());
             }
             Ok(())
         }
