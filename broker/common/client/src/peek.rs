@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::FetchRequest;
@@ -39,6 +39,8 @@ pub struct Peeked {
     pub next: i64,
     /// How much was read.
     pub bytes: usize,
+    /// How long the leader took to answer.
+    pub waited: Duration,
     /// The offsets of a batch that is too large to decompress.
     pub skipped: Option<Range<i64>>,
     /// The leader's log ends before the offsets of interest do.
@@ -49,10 +51,13 @@ impl Cluster {
     /// Passes records to `each` while it returns true.
     pub fn peek(&mut self, partition: &Partition, peek: &Peek, each: &mut dyn FnMut(&Fetched<'_>) -> bool) -> Result<Peeked, ClientError> {
         let (mut from, end) = (peek.offsets.start, peek.offsets.end);
+        let asked = Instant::now();
         let data = self.retry(|cluster| cluster.fetch_from_either_tier(partition, peek))?;
+        let waited = asked.elapsed();
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
             let first = self.offsets_at(std::slice::from_ref(partition), EARLIEST, false)?.get(partition).map_or(0, |at| at.offset);
-            return Ok(Peeked { next: if first > from { first.min(end) } else { end }, bytes: 0, skipped: None, is_short: first <= from });
+            let next = if first > from { first.min(end) } else { end };
+            return Ok(Peeked { next, bytes: 0, waited, skipped: None, is_short: first <= from });
         }
         let aborted = aborted_of(&data, peek.committed);
         // After an election, the new leader may not yet offer all that the old one did.
@@ -74,14 +79,14 @@ impl Cluster {
                 // An empty response: the last offsets hold no record.
                 Ok((next, _)) => {
                     let next = if next > from { next.min(end) } else { end };
-                    return Ok(Peeked { next, bytes: batches.len(), skipped: None, is_short });
+                    return Ok(Peeked { next, bytes: batches.len(), waited, skipped: None, is_short });
                 }
                 Err(WalkError::TooLarge { offsets }) => (from, skipped) = (from.max(offsets.start), Some(offsets)),
                 Err(WalkError::Batch { offset, why }) => return Err(failed(offset, format!("the batch is damaged: {why}"))),
             }
         }
         let next = skipped.as_ref().map_or(end, |offsets| offsets.end.min(end));
-        Ok(Peeked { next, bytes: batches.len() + UNPACKED_MAX[0], skipped, is_short })
+        Ok(Peeked { next, bytes: batches.len() + UNPACKED_MAX[0], waited, skipped, is_short })
     }
 
     /// Whether the client's host lets it hold so many bytes of records.

@@ -72,5 +72,3 @@ pub(crate) const SEARCH_STEP_MAX: (Duration, usize) = (Duration::from_secs(1), 8
 pub(crate) const BROWSE_MAX: (Duration, usize) = (Duration::from_secs(3), 64 << 20);
 /// One fetch holds a shard for some tens of microseconds.
 pub(crate) const FETCH_BYTES: i32 = 64 << 10;
-/// Pauses keep reading below this rate.
-pub(crate) const READ_BYTES_PER_SECOND: usize = 16 << 20;

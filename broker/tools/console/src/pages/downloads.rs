@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use coreline_reports::decode::{Reading, Readings};
-use coreline_reports::embed::{Fetched, Partition, Peek, Topic};
+use coreline_reports::embed::{Fetched, Partition, Peek, Peeked, Topic};
 use coreline_reports::range;
 
 use super::{record, records, topics};
 use crate::Work;
-use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND, ROWS};
+use crate::limits::{FETCH_BYTES, ROWS};
 use crate::outlet::Download;
 use crate::records::filter::{Doubt, Filter, MatchResult};
 use crate::records::sieve::{self, Sieve};
@@ -117,7 +117,7 @@ impl Export<'_, '_> {
             }
             assert!(peeked.next > offsets.start, "a read of {offsets:?} ended at {}", peeked.next);
             offsets.start = peeked.next;
-            self.pause(visit, peeked.bytes)?;
+            self.pause(visit, &peeked)?;
         }
         Ok(())
     }
@@ -137,7 +137,7 @@ impl Export<'_, '_> {
     }
 
     /// Gives way to producers as a search does.
-    fn pause(&mut self, visit: &Visit<'_>, fetched_bytes: usize) -> Result<(), Trouble> {
+    fn pause(&mut self, visit: &Visit<'_>, peeked: &Peeked) -> Result<(), Trouble> {
         if self.flushed.elapsed() > SILENCE_MAX || visit.outlet.has_left() {
             self.file.download.flush()?;
             self.flushed = Instant::now();
@@ -145,8 +145,7 @@ impl Export<'_, '_> {
                 visit.site.process.lower_thread(Work::Search);
             }
         }
-        #[allow(clippy::disallowed_methods, reason = "a thread of the console, not a shard")]
-        std::thread::sleep(Duration::from_secs_f64(fetched_bytes as f64 / READ_BYTES_PER_SECOND as f64));
+        crate::pace::rest_after(peeked);
         Ok(())
     }
 }

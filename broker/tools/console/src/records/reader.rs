@@ -11,7 +11,8 @@ use super::filter::{Doubt, MatchResult};
 use super::scan::{Log, Seen};
 use super::sieve::Sieve;
 use super::tally::Tally;
-use crate::limits::{FETCH_BYTES, READ_BYTES_PER_SECOND, SEARCH_MAX};
+use crate::limits::{FETCH_BYTES, SEARCH_MAX};
+use crate::pace::{self, FETCH_COST_BYTES};
 use crate::reply::Trouble;
 use crate::{Process, Work};
 
@@ -21,8 +22,6 @@ pub(crate) const PREVIEW_BYTES: usize = 200;
 const BURST_BYTES: usize = 16 << 20;
 /// Read whatever the time and the load, so that every page makes progress and small topics are searched at once.
 const FREE_BYTES: usize = 1 << 20;
-/// What a fetch counts at least.
-const FETCH_COST_BYTES: usize = 4 << 10;
 
 /// A record in a list.
 pub(crate) struct Row {
@@ -107,15 +106,13 @@ impl Log<Row> for Reader<'_> {
         })?;
         self.effort.tally.cover(partition, peek.offsets.start..peeked.next);
         self.effort.short = self.effort.short.or(peeked.is_short.then_some(partition));
-        let fetched = peeked.bytes.max(FETCH_COST_BYTES);
-        self.effort.bytes += fetched.max(unpacked);
-        self.effort.skipped = self.effort.skipped.take().or(peeked.skipped.map(|offsets| (partition, offsets)));
+        self.effort.bytes += peeked.bytes.max(FETCH_COST_BYTES).max(unpacked);
+        self.effort.skipped = self.effort.skipped.take().or(peeked.skipped.clone().map(|offsets| (partition, offsets)));
         if let Some(process) = self.to_lower.take_if(|_| self.effort.bytes > FREE_BYTES) {
             process.lower_thread(Work::Search);
         }
         if self.is_paced || self.effort.bytes > BURST_BYTES {
-            #[allow(clippy::disallowed_methods, reason = "a thread of the console, not a shard")]
-            std::thread::sleep(Duration::from_secs_f64(fetched as f64 / READ_BYTES_PER_SECOND as f64));
+            pace::rest_after(&peeked);
         }
         Ok(peeked.next)
     }
