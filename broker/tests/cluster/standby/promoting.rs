@@ -146,7 +146,7 @@ fn a_rejoin_finds_all_transactions_whose_aborts_are_in_the_tier() {
     east.ok("topic create t -c remote.storage.enable=true -c segment.ms=200 -c local.retention.ms=1");
     let names = ["first", "second", "third"];
     let mut applications = names.map(|name| east.transactor(name, false));
-    applications.iter_mut().zip(names).for_each(|(application, name)| _ = application.write("t", 0, name).unwrap());
+    applications.iter_mut().zip(names).for_each(|(application, name)| application.write("t", 0, name).unwrap());
     let follow = west.follow(&east, "");
     west.catch_up();
     west.fail_over().ok();
