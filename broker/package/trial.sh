@@ -6,9 +6,10 @@
 #   ONLY            one-host or cluster
 #   SUITE, MIRROR   the release of Debian [default: bookworm], and its source
 #   BASE            a folder that keeps that Debian for later runs
+#   ACCEL           tcg, where a machine hangs under nested KVM
 #   LOGS            a folder for each case's commands, output and journal [default: target/package-trial]
 set -euo pipefail
-if [ $# -lt 1 ] || [ "$(id -u)" != 0 ]; then sed -n '2,9s/^# \{0,1\}//p' "$0" >&2; exit 2; fi
+if [ $# -lt 1 ] || [ "$(id -u)" != 0 ]; then sed -n '2,10s/^# \{0,1\}//p' "$0" >&2; exit 2; fi
 here=$(cd "$(dirname "$0")" && pwd)
 logs=${LOGS:-$here/../../target/package-trial} page=$here/../docs/operate/secured-cluster.md failures=0
 mkdir -p "$logs"
@@ -54,7 +55,7 @@ one_host() {
 	new_disks n1
 	power_on n1
 	check installation on n1 installation || return 0
-	for name in upgrade watcher reload refused_starts kill_9 removal missing_disks; do
+	for name in upgrade watcher standby reload refused_starts kill_9 removal missing_disks; do
 		check $name on n1 $name || true
 	done
 	check boot_without_other_nodes boot_without_other_nodes || return 0

@@ -70,7 +70,7 @@ power_on() { # machine
 	# An emulator translates a library again for each address that it is loaded at. The other words also save only time.
 	kernel+=(norandmaps mitigations=off init_on_alloc=0 systemd.mask={getty,timers}.target)
 	mkfifo "$work/$1".{in,out}
-	qemu-system-x86_64 -accel kvm -accel tcg -cpu Westmere -m 2G -nodefaults -no-reboot -display none "${options[@]}" \
+	qemu-system-x86_64 -accel "${ACCEL:-kvm}" -accel tcg -cpu Westmere -m 2G -nodefaults -no-reboot -display none "${options[@]}" \
 		-device "virtio-net-pci,netdev=card,romfile=,mac=52:54:00:00:00:0${1#n}" -device virtio-rng-pci -serial "file:$logs/$1.console" \
 		-chardev stdio,id=agent,signal=off -device virtio-serial -device virtserialport,chardev=agent,name=trial \
 		-kernel "$work/vmlinuz" -initrd "$work/initrd.img" -append "${kernel[*]}" <"$work/$1.in" >"$work/$1.out" 2>"$logs/$1.emulator" &

@@ -61,6 +61,31 @@ watcher() {
 	[ "$(systemctl show --value --property Result coreline-watch)" = success ]
 }
 
+standby_has() { # count
+	[ "$(coreline consume payments -e -b localhost:9192 --timeout 5m | wc -l)" = "$1" ]
+}
+
+# As in standby.md, with a second cluster on this host.
+standby() {
+	local other=(--data-dir /var/tmp/standby --listen localhost:9192 --admin-listen localhost:9744 --console-listen off --set journal.file.bytes=4194304)
+	systemd-run --unit other-site --service-type notify --property TimeoutStartSec=300 coreline serve "${other[@]}"
+	install -m 600 /dev/stdin /etc/coreline/east.properties <<<'request.timeout.ms=60000'
+	printf '%s\n' '[Service]' LoadCredential=east:/etc/coreline/east.properties |
+		install -D -m 644 /dev/stdin /etc/systemd/system/coreline-standby.service.d/override.conf
+	printf '%s\n' FROM=localhost:9092 BROKERS=localhost:9192 'OPTIONS="--from-config /run/credentials/coreline-standby.service/east"' >>/etc/default/coreline-standby
+	systemctl enable --now coreline-standby
+	await standby_has 100
+	await coreline standby status -b localhost:9192
+	systemctl kill --signal KILL coreline-standby
+	coreline topic create later
+	await coreline topic describe later -b localhost:9192
+	systemctl disable --now coreline-standby
+	[ "$(systemctl show --value --property Result coreline-standby)" = success ]
+	systemctl stop other-site
+	coreline topic delete later
+	rm -r /etc/coreline/east.properties /var/tmp/standby
+}
+
 reload() {
 	configure /var/lib/coreline 'message.max.bytes = 3000000'
 	systemctl reload coreline
