@@ -100,7 +100,7 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
                     ImportRecord::OwnProducersFrom(first) => add("move-producer-ids", first, String::new()),
                     ImportRecord::Cut(id, cuts) => add("cut-topic", &name(id), format!("{} partitions", cuts.len())),
                     ImportRecord::Close(..) | ImportRecord::Run(_) | ImportRecord::Reborn(..) => {}
-                    ImportRecord::Locked(_) | ImportRecord::Settle(..) => {}
+                    ImportRecord::Locked(_) | ImportRecord::Settle(..) | ImportRecord::Fork(..) => {}
                 }
             }
             MetadataRecord::RemoveTopic { id } => {

@@ -36,7 +36,10 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         },
         Control::Standby(Standby::Credentials { known }) => return standby::credentials(shard, ctx, known).await,
         Control::Standby(Standby::SetCredentials(all)) => standby::set_credentials(shard, ctx, all).await,
-        Control::Standby(Standby::Keep { partition }) => standby::keep(shard, ctx, partition, batches).await,
+        Control::Standby(Standby::Keep { partition, is_of_promotion }) => {
+            standby::keep(shard, ctx, partition, is_of_promotion, batches).await
+        }
+        Control::Standby(Standby::ForkOf(partition)) => return standby::fork_of(shard, partition),
         Control::Standby(Standby::Take { claim: Claim::Lock { .. }, source, note }) => {
             let claim = Claim::Lock { now_ms: coreline_dataplane::time::now_ms() };
             control_imports(shard, ctx, Control::Standby(Standby::Take { claim, source, note })).await

@@ -1,4 +1,4 @@
-//! The requests for a standby that a broker answers by itself: credentials, files for `lost/tails/`, and the pause of commits.
+//! The requests for a standby that a broker answers by itself: credentials, forks, files for `lost/tails/`, and the pause of commits.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use coreline_storage::log::KeepError;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use coreline_wire::message::import::{self, Imports};
-use coreline_wire::message::standby::{CredentialsResponse, Keys, Login};
+use coreline_wire::message::standby::{CredentialsResponse, ForkResponse, Keys, Login};
 use coreline_wire::record::Batches;
 use coreline_wire::record::crc32c::crc32c;
 
@@ -72,7 +72,18 @@ pub(super) async fn set_credentials(shard: &Shard, ctx: &RequestContext, all: Ve
     results.into_iter().try_for_each(|(user, result)| result.map_err(|error| named(user, error))).map(|()| Imports::default())
 }
 
-pub(super) async fn keep(shard: &Shard, ctx: &RequestContext, partition: TopicPartition, batches: Bytes) -> Result<Imports, ApiError> {
+pub(super) fn fork_of(shard: &Shard, id: TopicPartition) -> HandlerResult {
+    let fork = shard.image().imports.standby.bounds.get(&id.topic).and_then(|bounds| bounds.forks.get(&id.partition).copied());
+    respond(&ForkResponse::Ok(fork))
+}
+
+pub(super) async fn keep(
+    shard: &Shard,
+    ctx: &RequestContext,
+    partition: TopicPartition,
+    is_of_promotion: bool,
+    batches: Bytes,
+) -> Result<Imports, ApiError> {
     let image = shard.image();
     let Some(topic) = image.topic_name(partition.topic).filter(|_| image.standby().is_some() && image.contains(partition)) else {
         return Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node knows no such partition of a standby."));
@@ -80,8 +91,8 @@ pub(super) async fn keep(shard: &Shard, ctx: &RequestContext, partition: TopicPa
     let (mut tail, mut bytes) = (None::<Tail>, 0);
     for (header, _) in Batches::new(batches.clone()).map_while(Result::ok).filter(|(header, _)| header.base_offset >= 0) {
         let from = tail.map_or(Offset::new(header.base_offset), |tail| tail.from);
-        tail =
-            Some(Tail { partition, last_epoch: LeaderEpoch::new(header.partition_leader_epoch), from, end: header.next_offset().into() });
+        let (last_epoch, end) = (LeaderEpoch::new(header.partition_leader_epoch), header.next_offset().into());
+        tail = Some(Tail { partition, last_epoch, from, end, is_of_promotion });
         bytes += header.size_bytes();
     }
     let Some(tail) = tail.filter(|tail| bytes == batches.len() && tail.from < tail.end) else {

@@ -26,6 +26,8 @@ pub struct Tail {
     pub from: Offset,
     /// The offset after the last one.
     pub end: Offset,
+    /// The promotion of a standby has cut them. The old site has them too, and its rejoin keeps them once more.
+    pub is_of_promotion: bool,
 }
 
 impl Tail {
@@ -36,12 +38,15 @@ impl Tail {
 
     /// Reads a file's name.
     pub fn parse(name: &str) -> Option<Tail> {
-        let [partition, from, end, last_epoch] = name.strip_suffix(".tail")?.split('.').collect::<Vec<_>>()[..] else { return None };
+        let [partition, from, end, last_epoch, ending @ ("tail" | "promotion")] = name.split('.').collect::<Vec<_>>()[..] else {
+            return None;
+        };
         Some(Tail {
             partition: DataDir::parse_partition(partition)?,
             last_epoch: LeaderEpoch::new(last_epoch.parse().ok()?),
             from: Offset::new(from.parse().ok()?),
             end: Offset::new(end.parse().ok()?),
+            is_of_promotion: ending == "promotion",
         })
     }
 }
@@ -49,7 +54,8 @@ impl Tail {
 /// The name of its file.
 impl fmt::Display for Tail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}.{}.tail", self.partition, self.from, self.end, self.last_epoch)
+        let ending = if self.is_of_promotion { "promotion" } else { "tail" };
+        write!(f, "{}.{}.{}.{}.{ending}", self.partition, self.from, self.end, self.last_epoch)
     }
 }
 
@@ -75,10 +81,11 @@ pub(crate) struct Reservation<'a> {
 }
 
 impl Tails {
-    /// The first `count` files, and the number of all.
-    pub fn first(&self, count: usize) -> (Vec<Tail>, usize) {
+    /// The first `count` files of one kind, and the number of all such.
+    pub fn first(&self, count: usize, is_of_promotion: bool) -> (Vec<Tail>, usize) {
         let known = self.known();
-        (known.files.keys().copied().take(count).collect(), known.files.len())
+        let files = known.files.keys().copied().filter(|tail| tail.is_of_promotion == is_of_promotion);
+        (files.clone().take(count).collect(), files.count())
     }
 
     /// The bytes of all files.

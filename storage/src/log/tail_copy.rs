@@ -38,7 +38,7 @@ impl<D: Disk> Log<D> {
     /// Damaged bytes are copied as they are. The log must not be appended to or cut meanwhile.
     pub async fn keep_tail(&self, topic: &str, from: Offset, folder_bytes_max: u64) -> Result<PathBuf, KeepError> {
         let store = self.0.store()?;
-        let tail = Tail { partition: self.0.tp, last_epoch: self.latest_epoch(), from, end: self.log_end_offset() };
+        let tail = Tail { partition: self.0.tp, last_epoch: self.latest_epoch(), from, end: self.log_end_offset(), is_of_promotion: false };
         if let Some(path) = store.kept(tail).await? {
             return Ok(path);
         }

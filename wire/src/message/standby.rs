@@ -55,6 +55,8 @@ pub enum Request {
     Keep {
         /// Whose records they are.
         partition: TopicPartition,
+        /// A promotion cuts them, so the old site has them too.
+        is_of_promotion: bool,
     },
     /// Is answered with [`CredentialsResponse`]. Only for administrators.
     Credentials {
@@ -73,6 +75,15 @@ pub enum Request {
         /// Its name.
         pause: u64,
     },
+    /// Notes where the copies end before a promotion. The logs no longer show that when retention has passed those offsets.
+    Fork {
+        /// The run that has the topics.
+        run: Run,
+        /// By topic and partition.
+        forks: Vec<(TopicId, Vec<(i32, Fork)>)>,
+    },
+    /// Is answered with [`ForkResponse`].
+    ForkOf(TopicPartition),
 }
 
 /// The state in which a command expects the cluster that it takes.
@@ -97,6 +108,18 @@ pub struct Cut {
     /// No void batch has a later leader epoch, and every batch that takes the place of one has.
     pub last_epoch: i32,
 }
+
+/// The end of what a promoted site has copied of a log. The metadata log stores this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    /// The first offset that is its own.
+    pub offset: i64,
+    /// The leader epoch of the batch before it.
+    pub last_epoch: i32,
+}
+
+/// `None` if the partition was no copy at the last promotion.
+pub type ForkResponse = Result<Option<Fork>, Refusal>;
 
 /// A user's name with Kafka's code of a SCRAM mechanism.
 pub type Login = (String, i8);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};
-use coreline_wire::message::standby::{CredentialsResponse, Keys, Login, Request as Standby};
+use coreline_wire::message::standby::{CredentialsResponse, Fork, ForkResponse, Keys, Login, Request as Standby};
 use coreline_wire::{ApiKey, TopicPartition};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
@@ -38,9 +38,15 @@ impl Cluster {
         self.ask(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]), |answer| answer.read::<CredentialsResponse>()?.map_err(refused))
     }
 
+    /// Where the copy of a partition ended when this cluster was promoted.
+    pub fn fork_of(&mut self, partition: TopicPartition) -> Result<Option<Fork>, ClientError> {
+        let body = import::encode(&Control::Standby(Standby::ForkOf(partition)));
+        self.ask(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]), |answer| answer.read::<ForkResponse>()?.map_err(refused))
+    }
+
     /// Has a broker of a standby write these batches to its `lost/tails/`.
-    pub fn keep_batches(&mut self, node: i32, partition: TopicPartition, batches: Bytes) -> Result<(), ClientError> {
-        let body = vec![import::encode(&Control::Standby(Standby::Keep { partition })), batches];
+    pub fn keep_batches(&mut self, node: i32, partition: TopicPartition, is_of_promotion: bool, batches: Bytes) -> Result<(), ClientError> {
+        let body = vec![import::encode(&Control::Standby(Standby::Keep { partition, is_of_promotion })), batches];
         self.ask(
             &To::Node(node),
             |_| Body::<CONTROL, 1>(body.clone()),

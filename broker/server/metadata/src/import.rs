@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::{ProducerId, TopicId};
 use coreline_wire::message::import::{Closure, Purpose, Run};
-use coreline_wire::message::standby::Cut;
+use coreline_wire::message::standby::{Cut, Fork};
 use serde::{Deserialize, Serialize};
 
 use crate::replay::remove_topic;
@@ -58,6 +58,8 @@ pub enum ImportRecord {
     Cut(TopicId, Vec<(i32, Cut)>),
     /// These partitions of a topic are settled up to these offsets.
     Settle(TopicId, Vec<(i32, i64)>),
+    /// The copies of these partitions of a topic end here.
+    Fork(TopicId, Vec<(i32, Fork)>),
 }
 
 /// The hidden name in the shrink of this topic.
@@ -130,6 +132,7 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         ImportRecord::Locked(locked_ms) => Arc::make_mut(&mut image.imports).standby = StandbyImage { locked_ms, ..Default::default() },
         ImportRecord::Cut(id, ref cuts) => change(image, delta, id, |imports| bounds(imports, id).cuts.extend(cuts.iter().copied())),
         ImportRecord::Settle(id, ref ends) => change(image, delta, id, |imports| bounds(imports, id).settled.extend(ends.iter().copied())),
+        ImportRecord::Fork(id, ref forks) => change(image, delta, id, |imports| bounds(imports, id).forks.extend(forks.iter().copied())),
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::Closure;
-use coreline_wire::message::standby::{Cut, SOURCE, TOPIC};
+use coreline_wire::message::standby::{Cut, Fork, SOURCE, TOPIC};
 use serde::{Deserialize, Serialize};
 
 use crate::MetadataImage;
@@ -29,6 +29,8 @@ pub struct Bounds {
     pub cuts: BTreeMap<i32, Cut>,
     /// No cut will be below these. They count only while the topic is closed.
     pub settled: BTreeMap<i32, i64>,
+    /// They outlast it too, for the rejoin of the old site.
+    pub forks: BTreeMap<i32, Fork>,
 }
 
 /// Whether a topic with this closure belongs to a standby.

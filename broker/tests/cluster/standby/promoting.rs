@@ -73,17 +73,20 @@ fn a_transaction_after_the_recovery_point_is_absent_and_returns_whole_at_the_rej
         west.catch_up();
     });
     east.ok("produce plain -p 0 -v c");
+    east.ok("produce t -p 1 -v alone");
     ["t -p 0", "t -p 1", "plain -p 0"].into_iter().for_each(|what| west.agrees_with(&east, &format!("consume {what} -e")));
-    west.says("consume t -p 1 -e", "late1");
+    west.says("consume t -p 1 -e", "alone");
     west.fail_over().ok();
     let all = |site: &Site| String::from_iter(["t -p 0", "t -p 1", "plain -p 0"].map(|what| site.ok(&format!("consume {what} -e"))));
     assert_eq!(all(&west), "early0\nearly1\na\nb\nc\n");
     assert_eq!(west.transactor("application", false).offset("plain"), Ok(1));
-    assert_eq!(west.lost(), "", "the files of a promotion cannot tell whether a transaction is whole");
+    assert_eq!(west.lost(), "", "the rejoin finds the same records");
+    assert!(west.ok(&format!("log lost {} --uncommitted", west.cluster.data_dir(0).display())).contains(r#""value":"alone""#));
+    west.says("cluster health", "only if that site never returns");
 
     follow.unwrap().says("both clusters take writes");
     east.rejoin(&west).ok();
-    assert_eq!((all(&east), east.lost_values()), (all(&west), vec!["late0".to_owned(), "late1".to_owned()]));
+    assert_eq!((all(&east), east.lost_values()), (all(&west), ["late0", "late1", "alone"].map(str::to_owned).to_vec()));
     east.agrees_with(&west, "offsets get -g application");
 }
 
@@ -159,6 +162,50 @@ fn a_rejoin_finds_all_transactions_whose_aborts_are_in_the_tier() {
     });
     east.rejoin(&west).ok();
     assert_eq!(east.lost_values(), names);
+}
+
+#[test]
+fn a_rejoin_hands_back_no_record_that_the_live_site_has_had_and_deleted() {
+    let (mut east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t -p 3");
+    let write = |site: &Site, index: usize, values: &str| drop(site.feed(&format!("produce t -p {index}"), values).ok());
+    (0..3).for_each(|index| write(&east, index, "common\ncommon\n"));
+    let mut application = east.transactor("application", false);
+    application.write("t", 1, "open").unwrap();
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    application.end(true).unwrap();
+    write(&east, 0, "stray\n");
+    east.cluster.kill(&[0]);
+    for (index, start) in [4, 6, 2].into_iter().enumerate() {
+        write(&west, index, "a\nb\nc\n");
+        west.ok(&format!("topic trim t -p {index} -o {start}"));
+    }
+    east.revive();
+    write(&east, 2, "late\n");
+    east.rejoin(&west).ok();
+    assert_eq!(east.lost_values(), ["stray", "open", "late"]);
+    let _follow = east.follow(&west, "");
+    (0..3).for_each(|index| east.agrees_with(&west, &format!("consume t -p {index} -e")));
+}
+
+#[test]
+fn a_rejoin_after_a_shrink_keeps_the_earlier_topic_and_sends_none_of_it_unasked() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t -p 2");
+    east.ok("produce t -k k -v common");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    east.ok("produce t -k k -v stray");
+    west.ok("topic shrink t --to 1 --execute");
+    east.rejoin(&west).ok();
+    assert_eq!(east.lost_values(), ["common", "stray"]);
+    west.feed("produce -f json", &east.lost()).fails(1, "is deleted, shrunk");
+    assert_eq!(west.ok("consume t -e"), "common\n");
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub struct Lost {
     /// Only this topic, by its name or id. Internal topics are printed only if they are named.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Also print the records of transactions whose end is not in the files.
+    /// Also print the records of transactions whose end is not in the files, and those that the promotion of a standby has cut.
     #[arg(long)]
     uncommitted: bool,
 }
@@ -48,6 +48,7 @@ type Outcomes = BTreeMap<i64, VecDeque<bool>>;
 struct Tally {
     printed: u64,
     undecided: u64,
+    of_promotion: u64,
     damage: Vec<String>,
 }
 
@@ -58,6 +59,12 @@ pub(crate) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
     eprintln!("{} records were printed.", tally.printed);
     if tally.undecided > 0 {
         eprintln!("{} records of transactions without an end were left out; --uncommitted prints them.", tally.undecided);
+    }
+    if tally.of_promotion > 0 {
+        let records = tally.of_promotion;
+        eprintln!(
+            "{records} records that a promotion has cut were left out, because a rejoin of the old site finds them; --uncommitted prints them."
+        );
     }
     tally.damage.iter().for_each(|damage| eprintln!("{}", harmless(damage)));
     if tally.damage.is_empty() { Ok(()) } else { Err(Failure::Reported) }
@@ -147,8 +154,9 @@ fn print_file(
         if header.attributes.is_control() || is_committed == Some(false) {
             continue;
         }
-        if is_committed.is_none() && !args.uncommitted {
-            tally.undecided += u64::from(header.record_count.unsigned_abs());
+        if (is_committed.is_none() || tail.is_of_promotion) && !args.uncommitted {
+            let left_out = if tail.is_of_promotion { &mut tally.of_promotion } else { &mut tally.undecided };
+            *left_out += u64::from(header.record_count.unsigned_abs());
             continue;
         }
         let records = validate::records(header, batch.bytes(), BATCH_BYTES_MAX, &mut scratch);
@@ -232,7 +240,8 @@ mod tests {
     /// Its batches begin at `first`, and the cut at `from`.
     fn write(folder: &Path, topic: &str, (first, from): (i64, i64), batches: &[(i64, &str)]) -> PathBuf {
         let end = first + batches.len() as i64;
-        let tail = Tail { partition: TopicPartition::default(), last_epoch: 0.into(), from: from.into(), end: end.into() };
+        let tail =
+            Tail { partition: TopicPartition::default(), last_epoch: 0.into(), from: from.into(), end: end.into(), is_of_promotion: false };
         let batches = (first..).zip(batches).flat_map(|(offset, one)| batch(offset, *one));
         let path = folder.join(tail.to_string());
         fs::write(&path, Vec::from_iter(format!("{FIRST_WORDS}{topic}\n").bytes().chain(batches))).unwrap();
@@ -253,7 +262,7 @@ mod tests {
         write(folder.path(), "t", (0, 1), &[(-1, "x"), (-1, "a"), (7, "x"), (8, "b"), (7, "abort"), (7, "c")]);
         // A follower cuts one epoch at a time, so a transaction may end in another file.
         write(folder.path(), "t", (4, 6), &[(7, "abort"), (7, "c"), (7, "commit"), (8, "commit"), (8, "u"), (-1, "d")]);
-        assert_eq!(printed(folder.path(), None, false), ("abcd".into(), Tally { printed: 4, undecided: 1, damage: vec![] }));
+        assert_eq!(printed(folder.path(), None, false), ("abcd".into(), Tally { printed: 4, undecided: 1, ..Tally::default() }));
         assert_eq!(printed(folder.path(), None, true).0, "abcud");
         assert_eq!(printed(folder.path(), Some("other"), false).0, "");
     }

@@ -38,8 +38,9 @@ impl Draft {
             Request::Cut { run, topic, cuts } => (run, self.cut(*run, *topic, cuts)),
             Request::Settle { run, offsets } => {
                 self.check_import(Some(*run), &self.image.standby().map_or(SOURCE.to_owned(), |own| own.source.clone()))?;
-                (run, offsets.iter().try_for_each(|(topic, offsets)| self.settle(*run, *topic, offsets)))
+                (run, self.bound(*run, offsets, ImportRecord::Settle))
             }
+            Request::Fork { run, forks } => (run, self.bound(*run, forks, ImportRecord::Fork)),
             _ => return refuse(ErrorCode::InvalidRequest, "The broker that is asked answers this itself."),
         };
         done.map(|()| (*run, Vec::new()))
@@ -126,11 +127,18 @@ impl Draft {
         Ok(())
     }
 
-    fn settle(&mut self, run: Run, topic: TopicId, offsets: &[(i32, i64)]) -> Outcome<()> {
-        self.held_by_standby(run, topic)?;
-        let known = self.topic(topic)?;
-        let offsets = offsets.iter().copied().filter(|(partition, _)| known.partition(*partition).is_some()).collect();
-        self.add(ImportRecord::Settle(topic, offsets));
+    fn bound<T: Copy>(
+        &mut self,
+        run: Run,
+        all: &[(TopicId, Vec<(i32, T)>)],
+        record: impl Fn(TopicId, Vec<(i32, T)>) -> ImportRecord,
+    ) -> Outcome<()> {
+        for (topic, bounds) in all {
+            self.held_by_standby(run, *topic)?;
+            let known = self.topic(*topic)?;
+            let bounds = bounds.iter().copied().filter(|(partition, _)| known.partition(*partition).is_some()).collect();
+            self.add(record(*topic, bounds));
+        }
         Ok(())
     }
 

@@ -17,10 +17,12 @@ pub(in crate::shard) fn kept(shard: &Shard) -> Vec<KeptTails> {
         first_offset: from.get(),
         last_offset: end.get().saturating_sub(1),
     };
-    let of_volumes = shard.disks.volumes().iter().filter_map(|volume| {
-        let (first, files) = volume.tails.first(NAMED_MAX);
-        (files > 0).then(|| KeptTails { directory: volume.dir.absolute(), files, first: first.into_iter().map(describe).collect() })
-    });
+    let of_volumes =
+        shard.disks.volumes().iter().flat_map(|volume| [(volume, false), (volume, true)]).filter_map(|(volume, is_of_promotion)| {
+            let (first, files) = volume.tails.first(NAMED_MAX, is_of_promotion);
+            let first = first.into_iter().map(describe).collect();
+            (files > 0).then(|| KeptTails { directory: volume.dir.absolute(), is_of_promotion, files, first })
+        });
     of_volumes.collect()
 }
 

@@ -47,20 +47,21 @@ impl Cutback {
     }
 
     /// Returns the number of records.
-    fn keep(&self, standby: &mut Cluster, node: i32, with_markers: bool) -> Result<u64, ClientError> {
+    fn keep(&self, standby: &mut Cluster, node: i32, is_of_promotion: bool) -> Result<u64, ClientError> {
         let from = self.aborted.values().copied().fold(self.cut.offset, i64::min);
         let (mut file, mut records) = (BytesMut::new(), 0);
         let mut reader = Reader::new(&self.partition, from, self.end);
         loop {
             let batch = reader.next(standby)?;
-            let is_kept = |header: &BatchHeader| self.is_kept(header) && (with_markers || !header.attributes.is_control());
+            // Without its markers, no part of a transaction is taken for a whole one.
+            let is_kept = |header: &BatchHeader| self.is_kept(header) && (!is_of_promotion || !header.attributes.is_control());
             if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| is_kept(header)) {
                 file.extend_from_slice(bytes);
                 records += if header.attributes.is_control() { 0 } else { header.record_count as u64 };
             }
             // Markers alone are no loss.
             if (file.len() >= FILE_BYTES || batch.is_none() && !file.is_empty()) && records > 0 {
-                standby.keep_batches(node, self.address, file.split().freeze())?;
+                standby.keep_batches(node, self.address, is_of_promotion, file.split().freeze())?;
             }
             if batch.is_none() {
                 return Ok(records);
@@ -77,14 +78,20 @@ pub(super) fn lines(all: &[Cutback]) -> Vec<String> {
 }
 
 /// Writes the records to `lost/tails/`, and says where they are if there are any.
-pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], with_markers: bool) -> Outcome<Option<String>> {
+pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], is_of_promotion: bool) -> Outcome<Option<String>> {
     let brokers = topics::all(standby).on_target()?.brokers;
     let Some(keeper) = brokers.first() else {
         return Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target();
     };
-    let records = all.iter().map(|one| one.keep(standby, keeper.id, with_markers)).sum::<Result<u64, _>>().on_target()?;
+    let records = all.iter().map(|one| one.keep(standby, keeper.id, is_of_promotion)).sum::<Result<u64, _>>().on_target()?;
     let place = format!("lost/tails/ of node {} ({})", keeper.id, keeper.host);
-    Ok((records > 0).then(|| format!("{place} has {}, which `coreline log lost DATA_DIR` prints there", count(records as usize, "record"))))
+    let how = match is_of_promotion {
+        true => {
+            "which a rejoin finds on the old site too; only if that never returns, print them with `coreline log lost DATA_DIR --uncommitted`"
+        }
+        false => "which `coreline log lost DATA_DIR` prints there",
+    };
+    Ok((records > 0).then(|| format!("{place} has {}, {how}", count(records as usize, "record"))))
 }
 
 /// Cuts the logs of one topic, and waits until their leaders have done so. False if the tier has such records, which cannot be cut.

@@ -1,14 +1,15 @@
 //! Finds the offset at which a log of the old site parts from the live one, as a follower does with its leader (KIP-279).
 //!
 //! A promoted site writes in leader epochs far above those of its source, so an epoch belongs to one site. The last common batch is read
-//! all the same: a partition that both sites have added begins with epoch 0 on both. What cannot be shown to be common counts as different.
+//! all the same: a partition that both sites have added begins with epoch 0 on both. Where the live site has deleted that batch, its
+//! [`Fork`] takes its place. What cannot be shown to be common counts as different.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use coreline_client::batches::Position;
 use coreline_client::{ClientError, Cluster, Partition, named};
-use coreline_wire::message::standby::Cut;
+use coreline_wire::message::standby::{Cut, Fork};
 use coreline_wire::{TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -47,12 +48,15 @@ pub(super) fn find(
         return Ok(Divergence { cutback: None, can_go_on: live.is_some_and(|live| ours.end <= live.offsets.end) });
     };
     let last_epoch = last.partition_leader_epoch.max(0);
+    let address = TopicPartition { topic: id, partition: partition.1 };
     let common_end = match &live {
-        Some(live) => common_end(clusters, partition, &ours, last_epoch, live)?,
+        Some(live) => match common_end(clusters, partition, &ours, last_epoch, live)? {
+            None if ours.start < live.offsets.start => end_by_fork(clusters, partition, address, &ours)?,
+            found => found,
+        },
         None => None,
     };
     let from = common_end.unwrap_or(ours.start);
-    let address = TopicPartition { topic: id, partition: partition.1 };
     let mut cutback =
         Cutback { partition: partition.clone(), address, cut: Cut { offset: from, last_epoch }, end: ours.end, aborted: BTreeMap::new() };
     let Some(live) = live.filter(|live| from <= live.offsets.end) else {
@@ -63,8 +67,8 @@ pub(super) fn find(
     }
     let next = Some(from.max(live.offsets.start)).filter(|next| *next < live.offsets.end);
     let next = next.map(|next| first_batch(None, &mut clusters.source, partition, next)).transpose().on_source()?.flatten();
-    // A promotion aborts what is open, with markers right behind what it has kept. Compaction then forgets those transactions.
-    if live.is_compacted && common_end.is_some() {
+    // A promotion aborts what is open, with markers right behind what it has kept. Compaction and retention forget those transactions.
+    if (live.is_compacted || from <= live.offsets.start) && common_end.is_some() {
         cutback.aborted = open_transactions(&mut clusters.target, partition, ours.start..from).on_target()?;
     } else if next.is_some_and(|next| next.attributes.is_control()) && common_end.is_some() {
         cutback.aborted = aborted_by_markers(&mut clusters.source, partition, id, from..live.offsets.end).on_source()?;
@@ -131,6 +135,13 @@ fn common_end(clusters: &mut Clusters, partition: &Partition, ours: &Range<i64>,
         None => live.leader_epoch.saturating_sub(asked) >= LATER_EPOCHS / 2,
     };
     Ok(is_common.then_some(end))
+}
+
+/// The same for a live log that begins after that offset.
+fn end_by_fork(clusters: &mut Clusters, partition: &Partition, address: TopicPartition, ours: &Range<i64>) -> Outcome<Option<i64>> {
+    let Some(Fork { offset, last_epoch: last_epoch @ 0.. }) = clusters.source.fork_of(address).on_source()? else { return Ok(None) };
+    let (own, own_end) = epoch_end(&mut clusters.target, partition, last_epoch).on_target()?;
+    Ok(Some(offset.min(own_end).min(ours.end)).filter(|end| own == last_epoch && *end > ours.start))
 }
 
 /// The largest epoch of a log that is not above this one, and its end.

@@ -16,7 +16,7 @@ use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::message::deleted_topics::Request::UndeleteBesideConsumers;
 use coreline_wire::message::import::{ClosedTopic, Control, LogState, Part, Purpose, Run};
-use coreline_wire::message::standby::{Cut, Request};
+use coreline_wire::message::standby::{Cut, Fork, Request};
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::{TopicId, TopicPartition};
 
@@ -29,7 +29,7 @@ use crate::migrate::trouble::{OnSide, Outcome, Trouble};
 use crate::migrate::{cutover, mirror, protection, registry, survey};
 use crate::planted::Fault;
 use crate::schemas::copy::RegistryCopy;
-use crate::{checks, groups, some_of};
+use crate::{AT_ONCE, checks, groups, some_of};
 
 /// The standby as it is, and what its promotion does.
 struct Plan {
@@ -77,8 +77,7 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
     }
     let (run, plan) = (own.state.run, Plan::make(target, &own)?);
     plan.lines(memo).iter().for_each(|line| note!("{}", harmless(line)));
-    // Without their markers, `log lost` does not take the parts of transactions for whole ones.
-    let kept = cutback::keep(target, &plan.cutbacks, false)?;
+    let kept = cutback::keep(target, &plan.cutbacks, true)?;
     for copy in &plan.copies {
         if !cutback::cut(target, run, copy, &plan.cutbacks)? {
             note!(
@@ -87,6 +86,7 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
             );
         }
     }
+    note_forks(target, run)?;
     // The cuts have raised leader epochs.
     let copies = site::copies(target).on_target()?;
     let logs = abort_open_transactions(target, run, &copies)?;
@@ -121,6 +121,17 @@ fn going_back(copy: &ClosedTopic) -> String {
         "topic '{}' was shrunk or replaced after the recovery point; the earlier topic takes the place of its unfinished copy",
         copy.name
     )
+}
+
+/// Comes before the standby writes anything of its own.
+pub(super) fn note_forks(standby: &mut Cluster, run: Run) -> Outcome<()> {
+    let copies = Vec::from_iter(site::copies(standby).on_target()?.into_iter().filter(is_copied));
+    let logs = site::logs(standby, run, &copies).on_target()?;
+    let of_topic = |logs: Vec<LogState>| (0..).zip(logs.iter().map(|log| Fork { offset: log.end, last_epoch: log.last_epoch })).collect();
+    for some in Vec::from_iter(copies.iter().map(|copy| copy.id).zip(logs.into_iter().map(of_topic))).chunks(AT_ONCE) {
+        standby.import_control(&Control::Standby(Request::Fork { run, forks: some.to_vec() })).on_target()?;
+    }
+    Ok(())
 }
 
 /// Ends the standby. Its registry gets this mode, and ids far above the source's.

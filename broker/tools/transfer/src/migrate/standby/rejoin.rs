@@ -100,7 +100,7 @@ fn cut_back(
     let mut plan = Plan::make(clusters, &survey)?;
     lines(&plan).iter().for_each(|line| note!("{}", harmless(line)));
     let target = &mut clusters.target;
-    let kept = cutback::keep(target, &plan.cutbacks, true)?;
+    let kept = cutback::keep(target, &plan.cutbacks, false)?;
     site::note_doubts(target, run, &copies, |name| plan.doubted.contains(name))?;
     for copy in &copies {
         let goes_on = plan.common.ends.contains_key(&copy.name);

@@ -157,6 +157,7 @@ fn switch(
     let registry = migration.registry.take();
     let open = |migration: &mut Migration<'_>| {
         registry.iter().try_for_each(|registry| registry.end_with(&mut migration.clusters.target, mode))?;
+        failover::note_forks(&mut migration.clusters.target, migration.run)?;
         failover::open(&mut migration.clusters.target, migration.run, mode)
     };
     migration
