@@ -160,7 +160,8 @@ fn stock_clients_follow_switches_there_and_back() {
         names(&READERS).iter().all(|name| ledger.acknowledged[from..].iter().any(|value| ledger.has_got(name, value)))
     };
     wait_until("all readers", || has_newest(&programs, 0) && names(&["idempotent"]).iter().all(|name| acknowledged(&programs, name) > 0));
-    west.cluster.coreline(&["consume", "__coreline-standby", "-e"]);
+    // Nobody is refused the records of an empty topic, because `-e` then fetches none.
+    wait_until("a recovery point", || !west.cluster.coreline(&["consume", "__coreline-standby", "-e"]).is_empty());
     east.cluster.coreline(&["acl", "add", "shop", "--allow", "read,describe", "--topic", "*"]);
     east.cluster.coreline(&["topic", "create", "other"]);
     let shop = home.join("shop.properties").display().to_string();
