@@ -334,11 +334,10 @@ fn push_loose<D: Disk>(
     let (from, held_bytes) = (entry.position.get() as u32, journal.room_for(data.len()));
     let run = Run { segment_base: entry.segment_base, from, to: from + data.len() as u32, after: anchor, held_bytes, is_in_arena };
     journal.hold(state.loose.add(run, 2 * store.disk.alignment()));
-    let due = arena_share.and_then(|share| store.bulk.brake.borrow_mut().due(share, data.len(), || store.disk.now()));
-    let is_paced = due.is_some() && store.bulk.brake.borrow().has_pace();
-    if !is_in_arena || is_paced || after == AckAfter::Flush || journal.is_arena_due() {
+    if !is_in_arena || after == AckAfter::Flush || journal.is_arena_due() {
         store.bulk.hasten();
     }
+    let due = arena_share.and_then(|share| store.bulk.brake.borrow_mut().due(share, data.len(), || store.disk.now()));
     if let Some(due) = due {
         store.acks.put_off(due, log, entry.last_offset.next());
     }

@@ -7,16 +7,9 @@ const BUSY_BYTES: usize = 128 << 10;
 const WINDOW_MS: i64 = 100;
 /// While the device keeps up, one round is written and the next one collects, each a quarter of the arena.
 const FREE_SHARE: f64 = 0.5;
-/// Halfway from there to a full arena, producers get the rate of the last rounds, and at most this one. They get nine times as much at
+/// Halfway from there to a full arena, producers get the rate of the last round, and at most this one. They get nine times as much at
 /// 55 %, and a ninth at 95 %.
 const HALFWAY_BYTES_PER_S_MAX: f64 = 400e6;
-/// While the device is the limit, producers may fill so much during one round. The arena then has three: the last one's entries wait
-/// for the device too.
-const ROUND_SHARE: f64 = 0.2;
-/// Each run costs a flush. So rounds with shorter runs than this set no pace, and grow instead.
-const PACED_RUN_BYTES_MIN: f64 = 1e6;
-/// Single rounds differ by three times, depending on what other shards write meanwhile.
-const NEWEST_ROUND_WEIGHT: f64 = 0.25;
 /// The time of a smaller round says more about the device's latency than about its rate.
 const TIMED_ROUND_BYTES_MIN: usize = 1 << 20;
 /// The longest delay. When the arena is full, an acknowledgement waits for the flush.
@@ -47,57 +40,37 @@ impl Intake {
 ///
 /// It limits bytes per second. A fixed delay would be too long for producers with few requests in flight, and too short for many. A fixed
 /// rate would be too high for a shard that shares its device with many others.
-///
-/// Each round sets an even pace. The arena's level alone would not do: it falls by a whole round at once, so producers would race and
-/// then stand. The level only brakes what the pace has not foreseen.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Brake {
     /// When the last of them is due.
     until: Duration,
-    /// The seconds that the last rounds have taken for each byte; 0 before the first.
-    device_pace: f64,
-    /// When the last round has ended.
-    idle_since: Duration,
-    /// Seconds for each byte until this round ends.
-    pace: f64,
+    halfway_bytes_per_s: f64,
+}
+
+impl Default for Brake {
+    fn default() -> Brake {
+        Brake { until: Duration::ZERO, halfway_bytes_per_s: HALFWAY_BYTES_PER_S_MAX }
+    }
 }
 
 impl Brake {
-    /// A round begins to write so many bytes of the arena. It sets no pace if the device has rested for as long as the round should take.
-    pub(crate) fn begin_round(&mut self, bytes: usize, runs: usize, arena_bytes: usize, now: Duration) {
-        let seconds = bytes as f64 * self.device_pace - now.saturating_sub(self.idle_since).as_secs_f64();
-        let next_bytes = arena_bytes as f64 * ROUND_SHARE;
-        self.pace = if next_bytes >= runs as f64 * PACED_RUN_BYTES_MIN { seconds.max(0.0) / next_bytes } else { 0.0 };
-    }
-
-    /// Whether the present round has set a pace. Then the next one must not wait for a quarter of the arena.
-    pub(crate) fn has_pace(&self) -> bool {
-        self.pace > 0.0
-    }
-
-    /// It has written them.
-    pub(crate) fn end_round(&mut self, bytes: usize, began: Duration, now: Duration) {
-        (self.idle_since, self.pace) = (now, 0.0);
+    /// A round has taken so long to write so many bytes from the arena.
+    pub(crate) fn note_round(&mut self, bytes: usize, took: Duration) {
         if bytes >= TIMED_ROUND_BYTES_MIN {
-            let timed = now.saturating_sub(began).as_secs_f64() / bytes as f64;
-            let weight = if self.device_pace > 0.0 { NEWEST_ROUND_WEIGHT } else { 1.0 };
-            self.device_pace += (timed - self.device_pace) * weight;
+            self.halfway_bytes_per_s = (bytes as f64 / took.as_secs_f64()).min(HALFWAY_BYTES_PER_S_MAX);
         }
     }
 
     /// When to acknowledge a batch that has filled the arena to this share; `None` means at once.
     pub(crate) fn due(&mut self, used_share: f64, bytes: usize, now: impl FnOnce() -> Duration) -> Option<Duration> {
-        let is_filling = used_share > FREE_SHARE;
-        if !is_filling && !self.has_pace() {
+        if used_share <= FREE_SHARE {
             return None;
         }
         let slowness = (used_share - FREE_SHARE) / (1.0 - used_share).max(f64::EPSILON);
-        let pace = self.pace.max(slowness * self.device_pace.max(1.0 / HALFWAY_BYTES_PER_S_MAX));
+        let seconds = (bytes as f64 / self.halfway_bytes_per_s * slowness).min(BRAKE_MAX.as_secs_f64());
         let now = now();
-        let turn = self.until.max(now);
-        self.until = (turn + Duration::from_secs_f64((bytes as f64 * pace).min(BRAKE_MAX.as_secs_f64()))).min(now + BRAKE_MAX);
-        // Producers that stay below the pace do not wait.
-        Some(if is_filling { self.until } else { turn }).filter(|due| *due > now)
+        self.until = (self.until.max(now) + Duration::from_secs_f64(seconds)).min(now + BRAKE_MAX);
+        Some(self.until)
     }
 }
 
@@ -130,86 +103,48 @@ mod tests {
         assert_eq!(last_due_us(1.0, 1), Some(50_000));
     }
 
-    /// What one producer and the device come to.
-    #[derive(Debug, Default)]
-    struct Played {
-        fullest_share: f64,
-        /// The share of the time in which the device works.
-        busy_share: f64,
-        /// The longest wait of a batch, in times that the device needs for one.
-        longest_wait: f64,
-    }
-
-    /// The producer sends a batch when the last one is acknowledged, and at most at its rate.
-    fn play(device_bytes_per_s: f64, producer_bytes_per_s: f64) -> Played {
+    /// The fullest arena, and the share of the time in which the device works, with a producer that is as fast as the brake allows.
+    fn play(device_bytes_per_s: f64) -> (f64, f64) {
         const ARENA_BYTES: usize = 32 << 20;
         const BATCH_BYTES: usize = 64 << 10;
         let time_for = |bytes: usize| Duration::from_secs_f64(bytes as f64 / device_bytes_per_s);
-        let (mut brake, mut played) = (Brake::default(), Played::default());
-        let (mut now, mut began) = (Duration::ZERO, Duration::ZERO);
-        let (mut round_bytes, mut waiting_bytes, mut written_bytes, mut is_urgent) = (0, 0, 0, false);
+        let mut brake = Brake::default();
+        let mut now = Duration::ZERO;
+        let (mut round_bytes, mut round_ends) = (0, now);
+        let (mut waiting_bytes, mut written_bytes) = (0, 0);
+        let mut fullest = 0f64;
         for batch in 0..20_000 {
-            if round_bytes > 0 && now >= began + time_for(round_bytes) {
-                brake.end_round(round_bytes, began, began + time_for(round_bytes));
-                written_bytes += std::mem::take(&mut round_bytes);
-            }
-            if round_bytes == 0 && (is_urgent || waiting_bytes >= ARENA_BYTES / 4) {
-                (round_bytes, began, is_urgent) = (std::mem::take(&mut waiting_bytes), now, false);
-                brake.begin_round(round_bytes, 4, ARENA_BYTES, now);
+            if now >= round_ends {
+                brake.note_round(round_bytes, time_for(round_bytes));
+                written_bytes += round_bytes;
+                round_bytes = if waiting_bytes >= ARENA_BYTES / 4 { std::mem::take(&mut waiting_bytes) } else { 0 };
+                round_ends = now + time_for(round_bytes);
             }
             waiting_bytes += BATCH_BYTES;
             let share = (round_bytes + waiting_bytes) as f64 / ARENA_BYTES as f64;
-            let wait = brake.due(share, BATCH_BYTES, || now).map_or(Duration::ZERO, |due| due - now);
-            is_urgent |= !wait.is_zero() && brake.has_pace();
             // The first rounds come before any measurement.
             if batch >= 5_000 {
-                played.fullest_share = played.fullest_share.max(share);
-                played.longest_wait = played.longest_wait.max(wait.div_duration_f64(time_for(BATCH_BYTES)));
+                fullest = fullest.max(share);
             }
-            now += wait.max(Duration::from_secs_f64(BATCH_BYTES as f64 / producer_bytes_per_s));
+            now = brake.due(share, BATCH_BYTES, || now).unwrap_or(now) + Duration::from_micros(20);
         }
-        Played { busy_share: time_for(written_bytes).div_duration_f64(now), ..played }
+        (fullest, time_for(written_bytes).as_secs_f64() / now.as_secs_f64())
     }
 
     #[test]
-    fn a_shard_with_any_share_of_a_device_keeps_it_busy_at_an_even_pace() {
+    fn a_shard_with_any_share_of_a_device_keeps_it_busy_without_filling_the_arena() {
         for device_bytes_per_s in [20e6, 100e6, 400e6] {
-            let played = play(device_bytes_per_s, 3e9);
-            assert!(
-                played.fullest_share < 0.5 && played.busy_share > 0.95 && played.longest_wait < 1.5,
-                "{device_bytes_per_s}: {played:?}"
-            );
+            let (fullest, busy) = play(device_bytes_per_s);
+            assert!(fullest < 0.93 && busy > 0.9, "{device_bytes_per_s} B/s: filled to {fullest}, busy for {busy}");
         }
-    }
-
-    #[test]
-    fn a_producer_that_leaves_the_device_a_quarter_of_its_time_never_waits() {
-        for producer_bytes_per_s in [10e6, 200e6, 300e6] {
-            assert_eq!(play(400e6, producer_bytes_per_s).longest_wait, 0.0, "{producer_bytes_per_s} B/s");
-        }
-    }
-
-    #[test]
-    fn a_round_of_many_logs_sets_no_pace() {
-        let has_pace = |runs| {
-            let (mut brake, now) = (Brake::default(), Duration::from_millis(50));
-            brake.end_round(8 << 20, Duration::ZERO, now);
-            brake.begin_round(8 << 20, runs, 32 << 20, now);
-            brake.has_pace()
-        };
-        assert_eq!([1, 6, 7, 100].map(has_pace), [true, true, false, false]);
     }
 
     #[test]
     fn small_and_instant_rounds_do_not_slow_producers_down() {
-        for (bytes, took) in [(100_000, Duration::from_secs(1)), (8 << 20, Duration::ZERO)] {
-            let mut brake = Brake::default();
-            brake.end_round(bytes, Duration::ZERO, took);
-            brake.begin_round(8 << 20, 4, 32 << 20, took);
-            assert_eq!(
-                [0.4, 0.4, 0.75].map(|share| brake.due(share, 100_000, || took)),
-                [None, None, Some(took + Duration::from_micros(250))]
-            );
-        }
+        let mut brake = Brake::default();
+        brake.note_round(100_000, Duration::from_secs(1));
+        assert_eq!(brake.halfway_bytes_per_s, HALFWAY_BYTES_PER_S_MAX);
+        brake.note_round(8 << 20, Duration::ZERO);
+        assert_eq!(brake.halfway_bytes_per_s, HALFWAY_BYTES_PER_S_MAX);
     }
 }

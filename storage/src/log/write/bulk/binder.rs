@@ -71,9 +71,6 @@ async fn round<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Option<Ticket>> {
     let at_once = if is_awaited { RUNS_AT_ONCE } else { UNAWAITED_RUNS_AT_ONCE };
     let arena_bytes: usize = runs.iter().filter(|(_, run, _)| run.is_in_arena).map(|(_, run, _)| (run.to - run.from) as usize).sum();
     let began = (arena_bytes > 0).then(|| store.disk.now());
-    if let Some(began) = began {
-        store.bulk.brake.borrow_mut().begin_round(arena_bytes, runs.len(), store.config.arena_bytes, began);
-    }
     let placing = stream::iter(&mut runs).for_each_concurrent(at_once, async |(log, run, placed)| {
         if let Some(entry) = describe(store, log, run) {
             // A failed device has poisoned the store. After any other error, such as a full disk, the journal takes a copy.
@@ -83,7 +80,7 @@ async fn round<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Option<Ticket>> {
     placing.await;
     drop(files);
     if let Some(began) = began {
-        store.bulk.brake.borrow_mut().end_round(arena_bytes, began, store.disk.now());
+        store.bulk.brake.borrow_mut().note_round(arena_bytes, store.disk.now().saturating_sub(began));
     }
     store.poison.check()?;
     for (index, (log, run, placed)) in runs.into_iter().enumerate() {
