@@ -1,4 +1,4 @@
-//! The folder `lost/tails/`: the ends of logs that a follower had to cut although it may have had their only copy. See `FORMAT.md`.
+//! The folder `lost/tails/`: the ends of logs that a follower or a standby has cut, and that may be the only copy. See `FORMAT.md`.
 //!
 //! Only an operator removes them, so their bound refuses further ones. `log/tail_copy.rs` writes them.
 
