@@ -34,9 +34,12 @@ async function member(args, { client, retry, print }) {
   })
   await consumer.connect()
   await consumer.subscribe({ topics: args.topics, fromBeginning: true })
-  // With the broker away for a moment it crashes and starts itself again.
+  // With the broker away for a moment it crashes and starts itself again. If the broker goes while it is asked for the coordinator,
+  // KafkaJS leaves that to the application.
   consumer.on(consumer.events.CRASH, ({ payload }) => {
-    if (!payload.restart) print({ event: 'error', reason: String(payload.error) })
+    if (payload.restart) return
+    if (payload.error.name === 'KafkaJSGroupCoordinatorNotFound') setTimeout(run, 100)
+    else print({ event: 'error', reason: String(payload.error) })
   })
   const commit = async () => {
     const asked = Date.now()
@@ -48,7 +51,7 @@ async function member(args, { client, retry, print }) {
       print({ event: 'commit-failed', reason: String(failure), offsets })
     }
   }
-  await consumer.run({
+  const run = () => consumer.run({
     autoCommit: false,
     partitionsConsumedConcurrently: 1,
     eachBatch: async ({ batch: { topic, partition, messages }, resolveOffset, isStale, isRunning }) => {
@@ -60,6 +63,7 @@ async function member(args, { client, retry, print }) {
       resolveOffset(messages.at(-1).offset)
     },
   })
+  await run()
   for await (const command of readline.createInterface({ input: process.stdin })) {
     if (command === 'commit') await commit()
     else if (command === 'leave') break
