@@ -36,9 +36,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         },
         Control::Standby(Standby::Credentials { known }) => return standby::credentials(shard, ctx, known).await,
         Control::Standby(Standby::SetCredentials(all)) => standby::set_credentials(shard, ctx, all).await,
-        Control::Standby(Standby::Keep { partition, is_of_promotion }) => {
-            standby::keep(shard, ctx, partition, is_of_promotion, batches).await
-        }
+        Control::Standby(Standby::Keep { partition, kind }) => standby::keep(shard, ctx, partition, kind, batches).await,
         Control::Standby(Standby::ForkOf(partition)) => return standby::fork_of(shard, partition),
         Control::Standby(Standby::Take { claim: Claim::Lock { .. }, source, note }) => {
             let claim = Claim::Lock { now_ms: coreline_dataplane::time::now_ms() };

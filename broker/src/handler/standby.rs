@@ -17,7 +17,7 @@ use coreline_storage::log::KeepError;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use coreline_wire::message::import::{self, Imports};
-use coreline_wire::message::standby::{CredentialsResponse, ForkResponse, Keys, Login};
+use coreline_wire::message::standby::{CredentialsResponse, ForkResponse, Keys, Login, TailKind};
 use coreline_wire::record::Batches;
 use coreline_wire::record::crc32c::crc32c;
 
@@ -81,7 +81,7 @@ pub(super) async fn keep(
     shard: &Shard,
     ctx: &RequestContext,
     partition: TopicPartition,
-    is_of_promotion: bool,
+    kind: TailKind,
     batches: Bytes,
 ) -> Result<Imports, ApiError> {
     let image = shard.image();
@@ -92,7 +92,7 @@ pub(super) async fn keep(
     for (header, _) in Batches::new(batches.clone()).map_while(Result::ok).filter(|(header, _)| header.base_offset >= 0) {
         let from = tail.map_or(Offset::new(header.base_offset), |tail| tail.from);
         let (last_epoch, end) = (LeaderEpoch::new(header.partition_leader_epoch), header.next_offset().into());
-        tail = Some(Tail { partition, last_epoch, from, end, is_of_promotion });
+        tail = Some(Tail { partition, last_epoch, from, end, kind });
         bytes += header.size_bytes();
     }
     let Some(tail) = tail.filter(|tail| bytes == batches.len() && tail.from < tail.end) else {

@@ -522,6 +522,18 @@ mod tests {
     }
 
     #[test]
+    fn the_forks_of_a_promoted_standby_survive_a_snapshot() {
+        use coreline_metadata::{import::ImportRecord, record::MetadataRecord};
+        let mut image = sample();
+        let (id, fork) = (image.topic_id("a").expect("it exists"), coreline_wire::message::standby::Fork { offset: 7, last_epoch: 3 });
+        let record = MetadataRecord::Import(ImportRecord::Fork(id, vec![(0, fork)]));
+        coreline_metadata::replay::replay_batch(&mut image, &mut Default::default(), &[record]);
+        let bytes = content(&image).to_bytes();
+        let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
+        assert_eq!((version_of(&bytes), read.imports.standby.bounds[&id].forks[&0]), (9, fork));
+    }
+
+    #[test]
     fn equal_images_give_equal_bytes() {
         assert_eq!(content(&sample()).to_bytes()[..], content(&sample()).to_bytes()[..]);
     }

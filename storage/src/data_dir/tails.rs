@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
+use coreline_wire::message::standby::TailKind;
 
 use crate::data_dir::DataDir;
 use crate::io::{Disk, IoResult, list_if_present};
@@ -20,14 +21,14 @@ pub const FIRST_WORDS: &str = "coreline tail 1 ";
 pub struct Tail {
     /// Whose records they were.
     pub partition: TopicPartition,
+    /// The files of one kind sort together, because a transaction's marker is in a file of its own kind.
+    pub kind: TailKind,
     /// The leader epoch of the last batch.
     pub last_epoch: LeaderEpoch,
     /// The first offset that was cut. The file may begin with a few earlier batches.
     pub from: Offset,
     /// The offset after the last one.
     pub end: Offset,
-    /// The promotion of a standby has cut them. The old site has them too, and its rejoin keeps them once more.
-    pub is_of_promotion: bool,
 }
 
 impl Tail {
@@ -38,7 +39,7 @@ impl Tail {
 
     /// Reads a file's name.
     pub fn parse(name: &str) -> Option<Tail> {
-        let [partition, from, end, last_epoch, ending @ ("tail" | "promotion")] = name.split('.').collect::<Vec<_>>()[..] else {
+        let [partition, from, end, last_epoch, extension] = name.split('.').collect::<Vec<_>>()[..] else {
             return None;
         };
         Some(Tail {
@@ -46,7 +47,7 @@ impl Tail {
             last_epoch: LeaderEpoch::new(last_epoch.parse().ok()?),
             from: Offset::new(from.parse().ok()?),
             end: Offset::new(end.parse().ok()?),
-            is_of_promotion: ending == "promotion",
+            kind: TailKind::ALL.into_iter().find(|kind| kind.extension() == extension)?,
         })
     }
 }
@@ -54,8 +55,7 @@ impl Tail {
 /// The name of its file.
 impl fmt::Display for Tail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ending = if self.is_of_promotion { "promotion" } else { "tail" };
-        write!(f, "{}.{}.{}.{}.{ending}", self.partition, self.from, self.end, self.last_epoch)
+        write!(f, "{}.{}.{}.{}.{}", self.partition, self.from, self.end, self.last_epoch, self.kind.extension())
     }
 }
 
@@ -82,9 +82,9 @@ pub(crate) struct Reservation<'a> {
 
 impl Tails {
     /// The first `count` files of one kind, and the number of all such.
-    pub fn first(&self, count: usize, is_of_promotion: bool) -> (Vec<Tail>, usize) {
+    pub fn first(&self, count: usize, kind: TailKind) -> (Vec<Tail>, usize) {
         let known = self.known();
-        let files = known.files.keys().copied().filter(|tail| tail.is_of_promotion == is_of_promotion);
+        let files = known.files.keys().copied().filter(|tail| tail.kind == kind);
         (files.clone().take(count).collect(), files.count())
     }
 

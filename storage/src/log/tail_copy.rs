@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use coreline_wire::ids::Offset;
+use coreline_wire::message::standby::TailKind;
 
 use super::Log;
 use super::shard_logs::ShardLogs;
@@ -38,7 +39,7 @@ impl<D: Disk> Log<D> {
     /// Damaged bytes are copied as they are. The log must not be appended to or cut meanwhile.
     pub async fn keep_tail(&self, topic: &str, from: Offset, folder_bytes_max: u64) -> Result<PathBuf, KeepError> {
         let store = self.0.store()?;
-        let tail = Tail { partition: self.0.tp, last_epoch: self.latest_epoch(), from, end: self.log_end_offset(), is_of_promotion: false };
+        let tail = Tail { partition: self.0.tp, last_epoch: self.latest_epoch(), from, end: self.log_end_offset(), kind: TailKind::Lost };
         if let Some(path) = store.kept(tail).await? {
             return Ok(path);
         }

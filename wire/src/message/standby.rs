@@ -55,8 +55,8 @@ pub enum Request {
     Keep {
         /// Whose records they are.
         partition: TopicPartition,
-        /// A promotion cuts them, so the old site has them too.
-        is_of_promotion: bool,
+        /// The kind of the file.
+        kind: TailKind,
     },
     /// Is answered with [`CredentialsResponse`]. Only for administrators.
     Credentials {
@@ -98,6 +98,32 @@ pub enum Claim {
         /// The wall clock, which the broker that is asked fills in. Its clients are told to bootstrap again for a while from then on.
         now_ms: i64,
     },
+}
+
+/// Whether the records of a file in `lost/tails/` are to be sent again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TailKind {
+    /// The file may have their only copy.
+    #[default]
+    Lost,
+    /// The promotion of a standby has cut them. The old site has them too, and its rejoin keeps them once more.
+    Promotion,
+    /// A rejoin could not tell whether the live site has had them, because that has deleted their offsets.
+    Doubtful,
+}
+
+impl TailKind {
+    /// All kinds.
+    pub const ALL: [TailKind; 3] = [TailKind::Lost, TailKind::Promotion, TailKind::Doubtful];
+
+    /// The end of a file's name.
+    pub fn extension(self) -> &'static str {
+        match self {
+            TailKind::Lost => "tail",
+            TailKind::Promotion => "promotion",
+            TailKind::Doubtful => "doubtful",
+        }
+    }
 }
 
 /// The end of a log that is void. The metadata log stores this.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};
-use coreline_wire::message::standby::{CredentialsResponse, Fork, ForkResponse, Keys, Login, Request as Standby};
+use coreline_wire::message::standby::{CredentialsResponse, Fork, ForkResponse, Keys, Login, Request as Standby, TailKind};
 use coreline_wire::{ApiKey, TopicPartition};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
@@ -45,8 +45,8 @@ impl Cluster {
     }
 
     /// Has a broker of a standby write these batches to its `lost/tails/`.
-    pub fn keep_batches(&mut self, node: i32, partition: TopicPartition, is_of_promotion: bool, batches: Bytes) -> Result<(), ClientError> {
-        let body = vec![import::encode(&Control::Standby(Standby::Keep { partition, is_of_promotion })), batches];
+    pub fn keep_batches(&mut self, node: i32, partition: TopicPartition, kind: TailKind, batches: Bytes) -> Result<(), ClientError> {
+        let body = vec![import::encode(&Control::Standby(Standby::Keep { partition, kind })), batches];
         self.ask(
             &To::Node(node),
             |_| Body::<CONTROL, 1>(body.clone()),

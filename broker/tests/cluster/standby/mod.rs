@@ -5,6 +5,7 @@ mod losses;
 mod promoting;
 
 use std::fs::{self, File};
+use std::process::Command;
 
 use coreline_testkit::cli::{self, Ran};
 use coreline_testkit::nodes::Cluster;
@@ -103,9 +104,14 @@ impl Site {
         });
     }
 
-    /// Promotes this standby as if no way led to its source.
+    /// The command that promotes this standby as if no way led to its source.
+    fn promotion(&self) -> Command {
+        let nowhere = format!("127.0.0.1:{}", free_port());
+        cli::command(CORELINE, self.address(), &["standby", "promote", "--source-lost", "--execute", "--from", &nowhere])
+    }
+
     fn fail_over(&self) -> Ran {
-        self.feed(&format!("standby promote --source-lost --execute --from 127.0.0.1:{}", free_port()), "")
+        cli::feed(&mut self.promotion(), b"")
     }
 
     fn rejoin(&self, live: &Site) -> Ran {
@@ -127,12 +133,17 @@ impl Site {
     }
 
     fn lost_values(&self) -> Vec<String> {
-        self.lost().lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].as_str().unwrap().to_owned()).collect()
+        values(&self.lost())
     }
 
     fn transactor(&self, id: &str, is_tv2: bool) -> Transactor {
         Transactor::start(&self.cluster.sockets, id, is_tv2, 300_000).unwrap()
     }
+}
+
+/// The values of records that are printed as JSON.
+fn values(lines: &str) -> Vec<String> {
+    lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].as_str().unwrap().to_owned()).collect()
 }
 
 impl Follow {

@@ -7,7 +7,7 @@ use std::path::Path;
 use coreline_testkit::waiting::wait_until;
 use coreline_testkit::{cli, dir};
 
-use super::Site;
+use super::{Site, values};
 use crate::CORELINE;
 use crate::tier_trial::EARLIEST_LOCAL;
 
@@ -166,7 +166,7 @@ fn a_rejoin_finds_all_transactions_whose_aborts_are_in_the_tier() {
 
 #[test]
 fn a_rejoin_hands_back_no_record_that_the_live_site_has_had_and_deleted() {
-    let (mut east, west) = (Site::start(1), Site::start(1));
+    let (mut east, mut west) = (Site::start(1), Site::start(1));
     east.ok("topic create t -p 3");
     let write = |site: &Site, index: usize, values: &str| drop(site.feed(&format!("produce t -p {index}"), values).ok());
     (0..3).for_each(|index| write(&east, index, "common\ncommon\n"));
@@ -175,7 +175,11 @@ fn a_rejoin_hands_back_no_record_that_the_live_site_has_had_and_deleted() {
     let follow = west.follow(&east, "");
     west.catch_up();
     drop(follow);
+    // The promotion is resumed behind its own abort marker, and what it has noted outlasts a restart.
+    cli::feed(west.promotion().env("CORELINE_PLANTED_FAULT", "PromotionEndsEarly"), b"").fails(1, "a planted fault");
     west.fail_over().ok();
+    west.cluster.kill(&[0]);
+    west.revive();
     application.end(true).unwrap();
     write(&east, 0, "stray\n");
     east.cluster.kill(&[0]);
@@ -189,6 +193,52 @@ fn a_rejoin_hands_back_no_record_that_the_live_site_has_had_and_deleted() {
     assert_eq!(east.lost_values(), ["stray", "open", "late"]);
     let _follow = east.follow(&west, "");
     (0..3).for_each(|index| east.agrees_with(&west, &format!("consume t -p {index} -e")));
+}
+
+#[test]
+fn a_rejoin_that_cannot_tell_whether_the_live_site_has_had_a_record_keeps_it_apart() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    // The promotion has noted no end for a later partition.
+    [&east, &west].into_iter().for_each(|site| drop(site.ok("topic add-partitions t --to 2")));
+    let mut application = east.transactor("application", false);
+    for (value, is_committed) in [("whole", true), ("aborted", false)] {
+        application.write("t", 1, value).unwrap();
+        application.end(is_committed).unwrap();
+    }
+    application.write("t", 1, "across").unwrap();
+    east.ok("produce t -p 1 -v below");
+    east.ok("produce t -p 1 -v above");
+    application.end(true).unwrap();
+    west.feed("produce t -p 1", &"other\n".repeat(10)).ok();
+    west.ok("topic trim t -p 1 -o 6");
+    let plan = east.ok(&format!("standby rejoin --from {}", west.address()));
+    assert!(plan.contains("cannot tell whether the live site has had those below 6"), "{plan}");
+    assert!(east.rejoin(&west).ok().contains("has 3 records, which the live site may have had"));
+    assert_eq!(east.lost_values(), ["across", "above"]);
+    let all = east.ok(&format!("log lost {} --doubtful", east.cluster.data_dir(0).display()));
+    assert_eq!(values(&all), ["across", "above", "whole", "below"]);
+    east.says("cluster health", "--doubtful");
+}
+
+#[test]
+fn a_standby_that_rejoins_its_own_source_hands_back_nothing() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("produce t --create -v before");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    west.ok("standby promote --execute");
+    west.ok("produce t -v after");
+    east.says("consume t -e", "after");
+    drop(follow);
+    west.ok("produce t -v last");
+    west.ok("topic trim t -o 3");
+    east.rejoin(&west).ok();
+    assert_eq!(east.lost(), "");
 }
 
 #[test]

@@ -17,6 +17,7 @@ use coreline_reports::record_json;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::{FIRST_WORDS, Tail};
 use coreline_text::visible::harmless;
+use coreline_wire::message::standby::TailKind;
 use coreline_wire::record::batch::HEADER_BYTES;
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, Origin, RawBatch, ValidBatch, validate};
@@ -38,6 +39,9 @@ pub struct Lost {
     /// Also print the records of transactions whose end is not in the files, and those that the promotion of a standby has cut.
     #[arg(long)]
     uncommitted: bool,
+    /// Also print the records that the live site of a standby may have had before it deleted their offsets.
+    #[arg(long)]
+    doubtful: bool,
 }
 
 /// For each producer, whether its transactions were committed, in the order of their markers.
@@ -49,6 +53,7 @@ struct Tally {
     printed: u64,
     undecided: u64,
     of_promotion: u64,
+    doubtful: u64,
     damage: Vec<String>,
 }
 
@@ -65,6 +70,9 @@ pub(crate) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
         eprintln!(
             "{records} records that a promotion has cut were left out, because a rejoin of the old site finds them; --uncommitted prints them."
         );
+    }
+    if tally.doubtful > 0 {
+        eprintln!("{} records that the live site may have had and deleted were left out; --doubtful prints them.", tally.doubtful);
     }
     tally.damage.iter().for_each(|damage| eprintln!("{}", harmless(damage)));
     if tally.damage.is_empty() { Ok(()) } else { Err(Failure::Reported) }
@@ -83,7 +91,7 @@ fn print(args: &Lost, read_metadata: impl FnOnce(&DataDir, &mut Found), out: &mu
         None => file,
     };
     let mut tally = Tally::default();
-    for of_partition in Vec::from_iter(files).chunk_by(|(one, _), (next, _)| one.partition == next.partition) {
+    for of_partition in Vec::from_iter(files).chunk_by(|(one, _), (next, _)| (one.partition, one.kind) == (next.partition, next.kind)) {
         let mut outcomes = Outcomes::new();
         for (tail, path) in of_partition {
             // The second pass reports the damage.
@@ -154,8 +162,13 @@ fn print_file(
         if header.attributes.is_control() || is_committed == Some(false) {
             continue;
         }
-        if (is_committed.is_none() || tail.is_of_promotion) && !args.uncommitted {
-            let left_out = if tail.is_of_promotion { &mut tally.of_promotion } else { &mut tally.undecided };
+        let left_out = match tail.kind {
+            TailKind::Promotion if !args.uncommitted => Some(&mut tally.of_promotion),
+            TailKind::Doubtful if !args.doubtful => Some(&mut tally.doubtful),
+            _ if is_committed.is_none() && !args.uncommitted => Some(&mut tally.undecided),
+            _ => None,
+        };
+        if let Some(left_out) = left_out {
             *left_out += u64::from(header.record_count.unsigned_abs());
             continue;
         }
@@ -241,7 +254,7 @@ mod tests {
     fn write(folder: &Path, topic: &str, (first, from): (i64, i64), batches: &[(i64, &str)]) -> PathBuf {
         let end = first + batches.len() as i64;
         let tail =
-            Tail { partition: TopicPartition::default(), last_epoch: 0.into(), from: from.into(), end: end.into(), is_of_promotion: false };
+            Tail { partition: TopicPartition::default(), last_epoch: 0.into(), from: from.into(), end: end.into(), kind: TailKind::Lost };
         let batches = (first..).zip(batches).flat_map(|(offset, one)| batch(offset, *one));
         let path = folder.join(tail.to_string());
         fs::write(&path, Vec::from_iter(format!("{FIRST_WORDS}{topic}\n").bytes().chain(batches))).unwrap();
@@ -250,8 +263,12 @@ mod tests {
 
     fn printed(folder: &Path, topic: Option<&str>, uncommitted: bool) -> (String, Tally) {
         let mut out = Vec::new();
-        let tally =
-            print(&Lost { paths: vec![folder.to_owned()], topic: topic.map(str::to_owned), uncommitted }, |_, _| {}, &mut out).unwrap();
+        let tally = print(
+            &Lost { paths: vec![folder.to_owned()], topic: topic.map(str::to_owned), uncommitted, doubtful: false },
+            |_, _| {},
+            &mut out,
+        )
+        .unwrap();
         let rows = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();
         (rows.map(|row| row.unwrap()["value"].as_str().unwrap().to_owned()).collect(), tally)
     }

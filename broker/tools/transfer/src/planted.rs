@@ -17,6 +17,8 @@ pub(crate) enum Fault {
     WaveUndoesOperator,
     /// The promotion of a standby cuts no log. `tests/cluster/standby/losses.rs` must find this one.
     PromotionCutsNothing,
+    /// It fails after it has aborted the open transactions. `tests/cluster/standby/promoting.rs` resumes it.
+    PromotionEndsEarly,
 }
 
 impl Fault {

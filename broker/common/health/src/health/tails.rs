@@ -3,6 +3,7 @@
 //! They are only a note: the cluster works, and a rolling restart waits for health.
 
 use coreline_text::figures::count;
+use coreline_wire::message::standby::TailKind;
 use serde::{Deserialize, Serialize};
 
 use super::judge::{conditions, shown};
@@ -13,9 +14,9 @@ use super::{Facts, Finding, Symptom};
 pub struct KeptTails {
     /// Its path.
     pub directory: String,
-    /// The promotion of a standby has cut their records.
+    /// Whether their records are to be sent again.
     #[serde(default)]
-    pub is_of_promotion: bool,
+    pub kind: TailKind,
     /// The number of files.
     pub files: usize,
     /// The first of them.
@@ -49,24 +50,32 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
         let topic = topic.as_deref().map_or("(deleted)", |topic| shown(facts, topic));
         format!("{topic}:{partition} offsets {first_offset} to {last_offset}")
     };
-    let of_directory = |(id, KeptTails { directory, is_of_promotion, files, first }): (i32, &KeptTails)| {
+    let of_directory = |(id, KeptTails { directory, kind, files, first }): (i32, &KeptTails)| {
         let mut named = Vec::from_iter(first.iter().map(describe));
         named.extend((*files > first.len()).then(|| count(files - first.len(), "further range")));
         let named = named.join(", ");
         let brokers = if facts.closed.contains_key(coreline_wire::message::standby::TOPIC) { " -b LIVE_SITE" } else { "" };
         let send = |option| format!("`coreline log lost {directory}{option} | coreline produce -f json{brokers}`");
-        if *is_of_promotion {
-            let what = format!("node {id} has records that the promotion of this site has cut, and that the old site has too: {named}");
-            let next = format!(
-                "a rejoin of the old site finds them, so remove {directory}/lost/tails/*.promotion after that; only if that site never returns, {} \
-                 on the node sends them, although their transactions may be in part",
-                send(" --uncommitted")
-            );
-            return Symptom::LateRecords.finding(what, next);
-        }
-        let what = format!("node {id} may have the only copy of records that a change of leader or a recovery has lost: {named}");
-        Symptom::LateRecords
-            .finding(what, format!("on that node, {} sends them again; then remove {directory}/lost/tails/*.tail", send("")))
+        let remove = format!("remove {directory}/lost/tails/*.{}", kind.extension());
+        let (what, next) = match kind {
+            TailKind::Lost => (
+                "may have the only copy of records that a change of leader or a recovery has lost",
+                format!("on that node, {} sends them again; then {remove}", send("")),
+            ),
+            TailKind::Promotion => (
+                "has records that the promotion of this site has cut, and that the old site has too",
+                format!(
+                    "a rejoin of the old site finds them, so {remove} after that; only if that site never returns, {} on the node sends \
+                     them, although their transactions may be in part",
+                    send(" --uncommitted")
+                ),
+            ),
+            TailKind::Doubtful => (
+                "has records of which a rejoin could not tell whether the live site has had and deleted them",
+                format!("on that node, `coreline log lost {directory} --doubtful` prints them; send those that are missing, then {remove}"),
+            ),
+        };
+        Symptom::LateRecords.finding(format!("node {id} {what}: {named}"), next)
     };
     reported(facts).map(of_directory).collect()
 }
@@ -79,12 +88,8 @@ mod tests {
     #[test]
     fn topics_and_offsets_are_named_to_those_who_may_know_them() {
         let tail = |topic: Option<&str>| KeptTail { topic: topic.map(str::to_owned), partition: 2, first_offset: 10, last_offset: 19 };
-        let kept = KeptTails {
-            directory: "/d".into(),
-            is_of_promotion: false,
-            files: 5,
-            first: [Some("t"), Some("secret"), None].map(tail).into(),
-        };
+        let kept =
+            KeptTails { directory: "/d".into(), kind: TailKind::Lost, files: 5, first: [Some("t"), Some("secret"), None].map(tail).into() };
         let reports = [(1, Report::Given(Condition { kept_tails: vec![kept], ..Condition::default() }))].into();
         let facts = Facts { state: State::sample(&[""], &[]), reports, hidden: ["secret".into()].into(), ..Facts::default() };
         assert_eq!(Vec::from_iter(facts.topics_with_tails()), ["t", "secret"]);

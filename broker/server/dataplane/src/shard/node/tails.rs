@@ -2,6 +2,7 @@
 
 use coreline_health::health::{KeptTail, KeptTails};
 use coreline_storage::data_dir::tails::Tail;
+use coreline_wire::message::standby::TailKind;
 
 use crate::shard::Shard;
 
@@ -18,10 +19,10 @@ pub(in crate::shard) fn kept(shard: &Shard) -> Vec<KeptTails> {
         last_offset: end.get().saturating_sub(1),
     };
     let of_volumes =
-        shard.disks.volumes().iter().flat_map(|volume| [(volume, false), (volume, true)]).filter_map(|(volume, is_of_promotion)| {
-            let (first, files) = volume.tails.first(NAMED_MAX, is_of_promotion);
+        shard.disks.volumes().iter().flat_map(|volume| TailKind::ALL.map(|kind| (volume, kind))).filter_map(|(volume, kind)| {
+            let (first, files) = volume.tails.first(NAMED_MAX, kind);
             let first = first.into_iter().map(describe).collect();
-            (files > 0).then(|| KeptTails { directory: volume.dir.absolute(), is_of_promotion, files, first })
+            (files > 0).then(|| KeptTails { directory: volume.dir.absolute(), kind, files, first })
         });
     of_volumes.collect()
 }

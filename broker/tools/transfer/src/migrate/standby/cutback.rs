@@ -10,7 +10,7 @@ use coreline_client::batches::Position;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_text::figures::count;
 use coreline_wire::message::import::{ClosedTopic, Control, Run};
-use coreline_wire::message::standby::{Cut, Request};
+use coreline_wire::message::standby::{Cut, Request, TailKind};
 use coreline_wire::record::{BatchHeader, Batches};
 use coreline_wire::{ErrorCode, TopicPartition};
 
@@ -32,7 +32,9 @@ pub(super) struct Cutback {
     pub(super) cut: Cut,
     /// The end of the log so far.
     pub(super) end: i64,
-    /// By producer id, the first offsets of the transactions that began before the cut, and that the other site has aborted.
+    /// The other site lacks the records from here on. Of those between the cut and this offset, nobody can tell.
+    pub(super) missing_from: i64,
+    /// By producer id, the first offsets of the transactions that began before `missing_from`, and that the other site has not committed.
     pub(super) aborted: BTreeMap<i64, i64>,
 }
 
@@ -41,27 +43,37 @@ impl Cutback {
         Tail { topic: self.partition.0.clone(), partition: self.partition.1, first_offset: self.cut.offset, last_offset: self.end - 1 }
     }
 
-    fn is_kept(&self, header: &BatchHeader) -> bool {
+    fn is_missing(&self, header: &BatchHeader) -> bool {
         let is_aborted = self.aborted.get(&header.producer_id).is_some_and(|first| header.base_offset >= *first);
-        header.record_count > 0 && (header.next_offset() > self.cut.offset || header.attributes.is_transactional() && is_aborted)
+        header.next_offset() > self.missing_from || header.attributes.is_transactional() && is_aborted
+    }
+
+    fn is_kept(&self, header: &BatchHeader, kind: TailKind) -> bool {
+        header.record_count > 0
+            && match kind {
+                TailKind::Lost => self.is_missing(header),
+                // Without its markers, no part of a transaction is taken for a whole one.
+                TailKind::Promotion => !header.attributes.is_control(),
+                TailKind::Doubtful => !self.is_missing(header),
+            }
     }
 
     /// Returns the number of records.
-    fn keep(&self, standby: &mut Cluster, node: i32, is_of_promotion: bool) -> Result<u64, ClientError> {
-        let from = self.aborted.values().copied().fold(self.cut.offset, i64::min);
-        let (mut file, mut records) = (BytesMut::new(), 0);
-        let mut reader = Reader::new(&self.partition, from, self.end);
+    fn keep(&self, standby: &mut Cluster, node: i32, kind: TailKind) -> Result<u64, ClientError> {
+        let (from, end) = match kind {
+            TailKind::Doubtful => (self.cut.offset, self.missing_from),
+            _ => (self.aborted.values().copied().fold(self.missing_from, i64::min), self.end),
+        };
+        let (mut reader, mut file, mut records) = (Reader::new(&self.partition, from, end), BytesMut::new(), 0);
         loop {
             let batch = reader.next(standby)?;
-            // Without its markers, no part of a transaction is taken for a whole one.
-            let is_kept = |header: &BatchHeader| self.is_kept(header) && (!is_of_promotion || !header.attributes.is_control());
-            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| is_kept(header)) {
+            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| self.is_kept(header, kind)) {
                 file.extend_from_slice(bytes);
                 records += if header.attributes.is_control() { 0 } else { header.record_count as u64 };
             }
             // Markers alone are no loss.
             if (file.len() >= FILE_BYTES || batch.is_none() && !file.is_empty()) && records > 0 {
-                standby.keep_batches(node, self.address, is_of_promotion, file.split().freeze())?;
+                standby.keep_batches(node, self.address, kind, file.split().freeze())?;
             }
             if batch.is_none() {
                 return Ok(records);
@@ -72,24 +84,29 @@ impl Cutback {
 
 /// A sentence for each of the first few.
 pub(super) fn lines(all: &[Cutback]) -> Vec<String> {
-    let line = |one: &Cutback| format!("move offsets {} to {} of {} to lost/tails/", one.cut.offset, one.end - 1, named(&one.partition));
+    let line = |one: &Cutback| {
+        let doubt = format!("; cannot tell whether the live site has had those below {}", one.missing_from);
+        let doubt = if one.missing_from > one.cut.offset { &doubt } else { "" };
+        format!("move offsets {} to {} of {} to lost/tails/{doubt}", one.cut.offset, one.end - 1, named(&one.partition))
+    };
     let more = (all.len() > LINES_MAX).then(|| format!("do the same in {}", count(all.len() - LINES_MAX, "further partition")));
     all.iter().take(LINES_MAX).map(line).chain(more).collect()
 }
 
 /// Writes the records to `lost/tails/`, and says where they are if there are any.
-pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], is_of_promotion: bool) -> Outcome<Option<String>> {
+pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], kind: TailKind) -> Outcome<Option<String>> {
     let brokers = topics::all(standby).on_target()?.brokers;
     let Some(keeper) = brokers.first() else {
         return Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target();
     };
-    let records = all.iter().map(|one| one.keep(standby, keeper.id, is_of_promotion)).sum::<Result<u64, _>>().on_target()?;
+    let records = all.iter().map(|one| one.keep(standby, keeper.id, kind)).sum::<Result<u64, _>>().on_target()?;
     let place = format!("lost/tails/ of node {} ({})", keeper.id, keeper.host);
-    let how = match is_of_promotion {
-        true => {
+    let how = match kind {
+        TailKind::Promotion => {
             "which a rejoin finds on the old site too; only if that never returns, print them with `coreline log lost DATA_DIR --uncommitted`"
         }
-        false => "which `coreline log lost DATA_DIR` prints there",
+        TailKind::Lost => "which `coreline log lost DATA_DIR` prints there",
+        TailKind::Doubtful => "which the live site may have had and deleted, so only `coreline log lost DATA_DIR --doubtful` prints them",
     };
     Ok((records > 0).then(|| format!("{place} has {}, {how}", count(records as usize, "record"))))
 }

@@ -2,7 +2,7 @@
 //!
 //! A promoted site writes in leader epochs far above those of its source, so an epoch belongs to one site. The last common batch is read
 //! all the same: a partition that both sites have added begins with epoch 0 on both. Where the live site has deleted that batch, its
-//! [`Fork`] takes its place. What cannot be shown to be common counts as different.
+//! [`Fork`] takes its place. What cannot be shown to be common is cut, and is doubtful where the live site has deleted its offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -49,16 +49,22 @@ pub(super) fn find(
     };
     let last_epoch = last.partition_leader_epoch.max(0);
     let address = TopicPartition { topic: id, partition: partition.1 };
-    let common_end = match &live {
+    let (common_end, doubtful_end) = match &live {
         Some(live) => match common_end(clusters, partition, &ours, last_epoch, live)? {
-            None if ours.start < live.offsets.start => end_by_fork(clusters, partition, address, &ours)?,
-            found => found,
+            None if ours.start < live.offsets.start => {
+                // A fork says nothing about the epochs that the live site has written since.
+                let is_earlier = live.leader_epoch.saturating_sub(last_epoch) >= LATER_EPOCHS / 2;
+                let fork = clusters.source.fork_of(address).on_source()?.filter(|_| is_earlier);
+                let end = fork.map_or(Ok(None), |fork| end_by_fork(&mut clusters.target, partition, fork, &ours)).on_target()?;
+                (end, fork.map_or(ours.end, |fork| fork.offset).min(live.offsets.start).min(ours.end))
+            }
+            found => (found, ours.start),
         },
-        None => None,
+        None => (None, ours.start),
     };
-    let from = common_end.unwrap_or(ours.start);
-    let mut cutback =
-        Cutback { partition: partition.clone(), address, cut: Cut { offset: from, last_epoch }, end: ours.end, aborted: BTreeMap::new() };
+    let (from, missing_from) = (common_end.unwrap_or(ours.start), common_end.unwrap_or(doubtful_end).max(ours.start));
+    let (cut, aborted) = (Cut { offset: from, last_epoch }, open_transactions(&mut clusters.target, partition, from..missing_from));
+    let mut cutback = Cutback { partition: partition.clone(), address, cut, end: ours.end, missing_from, aborted: aborted.on_target()? };
     let Some(live) = live.filter(|live| from <= live.offsets.end) else {
         return Ok(Divergence { cutback: Some(cutback), can_go_on: false });
     };
@@ -138,10 +144,12 @@ fn common_end(clusters: &mut Clusters, partition: &Partition, ours: &Range<i64>,
 }
 
 /// The same for a live log that begins after that offset.
-fn end_by_fork(clusters: &mut Clusters, partition: &Partition, address: TopicPartition, ours: &Range<i64>) -> Outcome<Option<i64>> {
-    let Some(Fork { offset, last_epoch: last_epoch @ 0.. }) = clusters.source.fork_of(address).on_source()? else { return Ok(None) };
-    let (own, own_end) = epoch_end(&mut clusters.target, partition, last_epoch).on_target()?;
-    Ok(Some(offset.min(own_end).min(ours.end)).filter(|end| own == last_epoch && *end > ours.start))
+fn end_by_fork(cluster: &mut Cluster, partition: &Partition, fork: Fork, ours: &Range<i64>) -> Result<Option<i64>, ClientError> {
+    if fork.last_epoch < 0 {
+        return Ok(None);
+    }
+    let (own, own_end) = epoch_end(cluster, partition, fork.last_epoch)?;
+    Ok((own == fork.last_epoch).then(|| fork.offset.min(own_end).clamp(ours.start, ours.end)))
 }
 
 /// The largest epoch of a log that is not above this one, and its end.

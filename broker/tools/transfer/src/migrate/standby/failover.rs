@@ -16,13 +16,13 @@ use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::message::deleted_topics::Request::UndeleteBesideConsumers;
 use coreline_wire::message::import::{ClosedTopic, Control, LogState, Part, Purpose, Run};
-use coreline_wire::message::standby::{Cut, Fork, Request};
+use coreline_wire::message::standby::{Cut, Fork, Request, TailKind};
 use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::{TopicId, TopicPartition};
 
 use super::cutback::{self, Cutback, Reader};
 use super::point::Point;
-use super::{Options, Report, Step, site, upkeep};
+use super::{Options, Report, Role, Step, site, upkeep};
 use crate::import::{self, Ending, Importer};
 use crate::migrate::memo::{self, Memo};
 use crate::migrate::trouble::{OnSide, Outcome, Trouble};
@@ -77,7 +77,7 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
     }
     let (run, plan) = (own.state.run, Plan::make(target, &own)?);
     plan.lines(memo).iter().for_each(|line| note!("{}", harmless(line)));
-    let kept = cutback::keep(target, &plan.cutbacks, true)?;
+    let kept = cutback::keep(target, &plan.cutbacks, TailKind::Promotion)?;
     for copy in &plan.copies {
         if !cutback::cut(target, run, copy, &plan.cutbacks)? {
             note!(
@@ -86,10 +86,18 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
             );
         }
     }
-    note_forks(target, run)?;
+    // An earlier run may have written its markers behind them.
+    if !site::role(&own).has_forks {
+        note_forks(target, run)?;
+        let note = Memo { standby: Some(Role { has_forks: true, ..site::role(&own) }), ..Memo::of(&own) }.note();
+        target.import_control(&Control::Note { run, notes: vec![(own.id, note)] }).on_target()?;
+    }
     // The cuts have raised leader epochs.
     let copies = site::copies(target).on_target()?;
     let logs = abort_open_transactions(target, run, &copies)?;
+    if Fault::PromotionEndsEarly.is_planted() {
+        return Err(Trouble::failed("a planted fault"));
+    }
     let groups = match plan.point {
         Some(point) => point.groups,
         None => groups::stored(target, |_| true).on_target()?,
@@ -242,7 +250,7 @@ fn first_commit(target: &mut Cluster, copy: &ClosedTopic, index: i32, log: LogSt
                 TopicPartition { topic: copy.id, partition: index },
                 Cut { offset: header.base_offset, last_epoch: log.last_epoch.max(0) },
             );
-            return Ok(Some(Cutback { partition, address, cut, end: log.end, aborted: BTreeMap::new() }));
+            return Ok(Some(Cutback { partition, address, cut, end: log.end, missing_from: cut.offset, aborted: BTreeMap::new() }));
         }
     }
     Ok(None)

@@ -91,6 +91,9 @@ pub(super) struct Role {
     step: Option<Step>,
     /// When the source was at the recovery point; 0 for none.
     point_ms: i64,
+    /// A promotion has noted where the copies end.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_forks: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

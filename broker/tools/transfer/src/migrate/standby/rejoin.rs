@@ -12,7 +12,7 @@ use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::Control;
-use coreline_wire::message::standby::Claim;
+use coreline_wire::message::standby::{Claim, TailKind};
 
 use super::cutback::{self, Cutback};
 use super::divergence::{self, Live};
@@ -84,7 +84,7 @@ fn cut_back(
     clusters: &mut Clusters,
     own: &coreline_wire::message::import::ClosedTopic,
     lines: &dyn Fn(&Plan) -> Vec<String>,
-) -> Outcome<(Plan, Option<String>)> {
+) -> Outcome<(Plan, Vec<String>)> {
     let run = own.state.run;
     site::lock_schemas(&mut clusters.target)?;
     site::logs(&mut clusters.target, run, std::slice::from_ref(own)).on_target()?;
@@ -100,7 +100,10 @@ fn cut_back(
     let mut plan = Plan::make(clusters, &survey)?;
     lines(&plan).iter().for_each(|line| note!("{}", harmless(line)));
     let target = &mut clusters.target;
-    let kept = cutback::keep(target, &plan.cutbacks, false)?;
+    let mut kept = Vec::new();
+    for kind in [TailKind::Lost, TailKind::Doubtful] {
+        kept.extend(cutback::keep(target, &plan.cutbacks, kind)?);
+    }
     site::note_doubts(target, run, &copies, |name| plan.doubted.contains(name))?;
     for copy in &copies {
         let goes_on = plan.common.ends.contains_key(&copy.name);
@@ -117,7 +120,9 @@ fn cut_back(
     if undelete(clusters)? {
         let (mut rest, more) = cut_back(clusters, own, lines)?;
         rest.cutbacks.extend(plan.cutbacks);
-        return Ok((rest, [kept, more].into_iter().flatten().reduce(|kept, more| format!("{kept}; besides those, {more}"))));
+        let besides = if kept.is_empty() { "" } else { "besides those, " };
+        kept.extend(more.iter().map(|more| format!("{besides}{more}")));
+        return Ok((rest, kept));
     }
     let target = &mut clusters.target;
     // What both sites have was whole when the live one was promoted.

@@ -103,7 +103,7 @@ pub(super) fn take(
     let memo = Memo {
         from: clusters.from.brokers.clone(),
         protection: memo::protection(&clusters.from),
-        standby: Some(Role { site: survey.site, step, ..old.standby.clone().unwrap_or_default() }),
+        standby: Some(Role { site: survey.site, step, has_forks: false, ..old.standby.clone().unwrap_or_default() }),
         ..old
     };
     take_with(&mut clusters.target, claim, &survey.label, memo)
