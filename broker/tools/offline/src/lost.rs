@@ -3,7 +3,7 @@
 //!
 //! The files never change, so it needs no lock. It reads those of a partition twice: first for the ends of their transactions.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -46,6 +46,9 @@ pub struct Lost {
 
 /// For each producer, whether its transactions were committed, in the order of their markers.
 type Outcomes = BTreeMap<i64, VecDeque<bool>>;
+
+/// The batches that a pass has read, by offset, leader epoch and checksum. Several files can have a batch, as after a resumed rejoin.
+type Seen = BTreeSet<(i64, i32, u32)>;
 
 /// What is said at the end.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -92,18 +95,22 @@ fn print(args: &Lost, read_metadata: impl FnOnce(&DataDir, &mut Found), out: &mu
     };
     let mut tally = Tally::default();
     for of_partition in Vec::from_iter(files).chunk_by(|(one, _), (next, _)| (one.partition, one.kind) == (next.partition, next.kind)) {
-        let mut outcomes = Outcomes::new();
+        let (mut outcomes, mut seen) = (Outcomes::new(), Seen::new());
+        let overlaps = |tail: &Tail| of_partition.iter().any(|(other, _)| other != tail && other.from < tail.end && tail.from < other.end);
         for (tail, path) in of_partition {
             // The second pass reports the damage.
-            for batch in TailFile::open(*tail, path).into_iter().flatten().flatten() {
+            let Ok(file) = TailFile::open(*tail, path) else { continue };
+            for batch in file.unseen(overlaps(tail).then_some(&mut seen)).flatten() {
                 if let Some(marker) = EndTransactionMarker::of_batch(batch.header(), batch.bytes()) {
                     outcomes.entry(batch.header().producer_id).or_default().push_back(marker.committed);
                 }
             }
         }
+        seen.clear();
         for (tail, path) in of_partition {
+            let seen = overlaps(tail).then_some(&mut seen);
             let damage = match TailFile::open(*tail, path).map(renamed) {
-                Ok(file) if args.wants(&file) => print_file(args, file, &mut outcomes, &mut tally, out)?,
+                Ok(file) if args.wants(&file) => print_file(args, file, seen, &mut outcomes, &mut tally, out)?,
                 Ok(_) => None,
                 Err(why) => Some(why),
             };
@@ -145,13 +152,14 @@ fn find(path: &Path, files: &mut BTreeMap<Tail, PathBuf>) -> Result<(), Failure>
 fn print_file(
     args: &Lost,
     file: TailFile,
+    seen: Option<&mut Seen>,
     outcomes: &mut Outcomes,
     tally: &mut Tally,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
     let (tail, topic) = (file.tail, file.topic.clone());
     let (mut scratch, mut line, mut damage) = (Vec::new(), Vec::new(), None);
-    for batch in file {
+    for batch in file.unseen(seen) {
         let Ok(batch) = batch.map_err(|why| _ = damage.get_or_insert(why)) else { continue };
         let header = batch.header();
         let ends = outcomes.entry(header.producer_id).or_default();
@@ -203,6 +211,14 @@ impl TailFile {
         reader.by_ref().take(FIRST_LINE_BYTES_MAX).read_line(&mut line).map_err(|error| error.to_string())?;
         let topic = line.strip_prefix(FIRST_WORDS).and_then(|rest| rest.strip_suffix('\n')).ok_or("its first line names no topic")?;
         Ok(TailFile { tail, topic: topic.to_owned(), reader: Some(reader) })
+    }
+
+    /// Without `seen`, all batches are new.
+    fn unseen(self, mut seen: Option<&mut Seen>) -> impl Iterator<Item = Result<ValidBatch, String>> {
+        self.filter(move |batch| match (batch.as_ref().map(ValidBatch::header), &mut seen) {
+            (Ok(header), Some(seen)) => seen.insert((header.base_offset, header.partition_leader_epoch, header.crc)),
+            _ => true,
+        })
     }
 
     fn read_batch(&mut self) -> Option<Result<ValidBatch, String>> {
@@ -282,6 +298,15 @@ mod tests {
         assert_eq!(printed(folder.path(), None, false), ("abcd".into(), Tally { printed: 4, undecided: 1, ..Tally::default() }));
         assert_eq!(printed(folder.path(), None, true).0, "abcud");
         assert_eq!(printed(folder.path(), Some("other"), false).0, "");
+    }
+
+    #[test]
+    fn a_batch_that_two_files_have_is_printed_once() {
+        let folder = tempfile::tempdir().unwrap();
+        write(folder.path(), "t", (0, 0), &[(-1, "a"), (7, "x"), (7, "abort"), (-1, "b")]);
+        write(folder.path(), "t", (2, 2), &[(7, "abort"), (-1, "b"), (7, "c"), (7, "commit")]);
+        write(folder.path(), "t", (3, 3), &[(-1, "d")]);
+        assert_eq!(printed(folder.path(), None, false).0, "abcd");
     }
 
     #[test]
