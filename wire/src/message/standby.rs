@@ -106,7 +106,7 @@ pub enum TailKind {
     /// The file may have their only copy.
     #[default]
     Lost,
-    /// The promotion of a standby has cut them. The old site has them too, and its rejoin keeps them once more.
+    /// A standby has cut them at a promotion, or after that of another one. The old site had them too, and its rejoin keeps them.
     Promotion,
     /// A rejoin could not tell whether the live site has had them, because that has deleted their offsets.
     Doubtful,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use coreline_testkit::probe::free_port;
 use coreline_testkit::waiting::wait_until;
 use coreline_testkit::{cli, dir};
 
@@ -242,6 +243,62 @@ fn a_standby_that_rejoins_its_own_source_hands_back_nothing() {
 }
 
 #[test]
+fn standbys_of_one_lost_site_hand_back_only_their_own_records() {
+    let [east, west, north, south] = [(); 4].map(|()| Site::start(1));
+    east.ok("produce t --create -v common");
+    let [first, second, third] = [&west, &north, &south].map(|site| site.follow(&east, ""));
+    [&west, &north].into_iter().for_each(Site::catch_up);
+    drop((first, second));
+    east.ok("produce t -v ahead");
+    south.catch_up();
+    drop(third);
+    for (site, value) in [(&west, "west"), (&north, "north")] {
+        site.fail_over().ok();
+        site.ok(&format!("produce t -v {value}"));
+    }
+    let lost = [&east, &north, &south].map(|site| (site.rejoin(&west).ok(), site.lost_values()).1);
+    assert_eq!(lost, [&["ahead"][..], &["north"], &[]]);
+    assert_eq!(values(&south.ok(&format!("log lost {} --uncommitted", south.cluster.data_dir(0).display()))), ["ahead"]);
+}
+
+#[test]
+fn a_site_that_was_promoted_by_mistake_rejoins_also_with_an_emptied_log() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("produce t --create -v common");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    for (site, records) in [(&east, "a\nb\n"), (&west, "a\n")] {
+        site.feed("produce t", records).ok();
+        site.ok("topic trim t -o end");
+    }
+    east.ok("produce t -v new");
+    west.rejoin(&east).ok();
+    assert_eq!(west.ok("consume t -e"), "new\n");
+}
+
+#[test]
+fn deleted_and_expired_records_are_named_and_not_handed_back() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create old trimmed -p 5");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    east.ok("produce old -v expired --timestamp -2h");
+    east.ok("produce old -p 4 -v young");
+    east.feed("produce trimmed -p 4 -z zstd", "a\nb\nc\n").ok();
+    east.ok("topic trim trimmed -p 4 -o 2");
+    west.ok("topic alter old --set retention.ms=1h --execute");
+    let plan = east.ok(&format!("standby rejoin --from {}", west.address()));
+    assert!(plan.contains("has deleted offsets that the live site lacks") && plan.contains("0 to 1 of topic 'trimmed'"), "{plan}");
+    east.rejoin(&west).ok();
+    west.feed("produce -f json", &east.lost()).fails_with(1, &["1 record beyond the retention.ms of topic 'old'", "2 other records sent"]);
+    assert_eq!(["old", "trimmed"].map(|topic| west.ok(&format!("consume {topic} -p 4 -e"))), ["young\n", "c\n"]);
+}
+
+#[test]
 fn a_rejoin_after_a_shrink_keeps_the_earlier_topic_and_sends_none_of_it_unasked() {
     let (east, west) = (Site::start(1), Site::start(1));
     east.ok("topic create t -p 2");
@@ -311,10 +368,14 @@ fn a_rejoin_keeps_the_records_of_topics_that_cannot_go_on_and_cuts_nothing_that_
         east.cluster.stop(0);
         east.cluster.arguments = arguments.iter().cloned().chain(more.iter().map(|word| (*word).to_owned())).collect();
         east.revive();
-        east.rejoin(&west)
+        let rejoined = east.rejoin(&west);
+        let plan = east.ok(&format!("standby promote --source-lost --from 127.0.0.1:{}", free_port()));
+        (rejoined, plan.contains("a rejoin has not caught up"))
     };
-    restart(&["--set", "log.dir.lost.max.bytes=200"]).fails_with(1, &["raise log.dir.lost.max.bytes", "stays locked"]);
-    restart(&[]).ok();
+    let [(first, warns_first), (second, warns_later)] = [restart(&["--set", "log.dir.lost.max.bytes=200"]), restart(&[])];
+    first.fails_with(1, &["raise log.dir.lost.max.bytes", "stays locked"]);
+    second.ok();
+    assert!(warns_first && !warns_later, "a promotion warns of a rejoin that has not ended");
     let mut lost = east.lost_values();
     lost.sort();
     assert_eq!(lost, ["dropped", "east", "last", "own", "remade"]);

@@ -54,6 +54,7 @@ type Seen = BTreeSet<(i64, i32, u32)>;
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Tally {
     printed: u64,
+    aborted: u64,
     undecided: u64,
     of_promotion: u64,
     doubtful: u64,
@@ -65,6 +66,9 @@ pub(crate) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
     let tally = print(args, |dir, found| node.read_metadata(dir, found), &mut out)?;
     out.flush()?;
     eprintln!("{} records were printed.", tally.printed);
+    if tally.aborted > 0 {
+        eprintln!("{} records of aborted transactions were left out.", tally.aborted);
+    }
     if tally.undecided > 0 {
         eprintln!("{} records of transactions without an end were left out; --uncommitted prints them.", tally.undecided);
     }
@@ -167,10 +171,11 @@ fn print_file(
             ends.pop_front();
         }
         let is_committed = if header.attributes.is_transactional() { ends.front().copied() } else { Some(true) };
-        if header.attributes.is_control() || is_committed == Some(false) {
+        if header.attributes.is_control() {
             continue;
         }
         let left_out = match tail.kind {
+            _ if is_committed == Some(false) => Some(&mut tally.aborted),
             TailKind::Promotion if !args.uncommitted => Some(&mut tally.of_promotion),
             TailKind::Doubtful if !args.doubtful => Some(&mut tally.doubtful),
             _ if is_committed.is_none() && !args.uncommitted => Some(&mut tally.undecided),
@@ -295,7 +300,10 @@ mod tests {
         write(folder.path(), "t", (0, 1), &[(-1, "x"), (-1, "a"), (7, "x"), (8, "b"), (7, "abort"), (7, "c")]);
         // A follower cuts one epoch at a time, so a transaction may end in another file.
         write(folder.path(), "t", (4, 6), &[(7, "abort"), (7, "c"), (7, "commit"), (8, "commit"), (8, "u"), (-1, "d")]);
-        assert_eq!(printed(folder.path(), None, false), ("abcd".into(), Tally { printed: 4, undecided: 1, ..Tally::default() }));
+        assert_eq!(
+            printed(folder.path(), None, false),
+            ("abcd".into(), Tally { printed: 4, aborted: 1, undecided: 1, ..Tally::default() })
+        );
         assert_eq!(printed(folder.path(), None, true).0, "abcud");
         assert_eq!(printed(folder.path(), Some("other"), false).0, "");
     }

@@ -63,10 +63,10 @@ pub(super) fn notes(facts: &Facts) -> Vec<Finding> {
                 format!("on that node, {} sends them again; then {remove}", send("")),
             ),
             TailKind::Promotion => (
-                "has records that the promotion of this site has cut, and that the old site has too",
+                "has records that were cut when a standby was promoted, and that the old site had too",
                 format!(
-                    "a rejoin of the old site finds them, so {remove} after that; only if that site never returns, {} on the node sends \
-                     them, although their transactions may be in part",
+                    "a rejoin of the old site finds them, so {remove} after that; only if that site never returns or has deleted them, \
+                     {} on the node sends them, although their transactions may be in part",
                     send(" --uncommitted")
                 ),
             ),

@@ -96,6 +96,8 @@ pub(crate) struct Sender {
     names: Option<BTreeMap<String, String>>,
     /// The ids of the topics that must not get lost records.
     left_out: BTreeSet<String>,
+    /// By topic, the number of lost records that were left out because they have expired.
+    expired: BTreeMap<String, usize>,
     /// Each is printed once.
     time_notes: BTreeSet<&'static str>,
     collected: usize,
@@ -139,6 +141,7 @@ impl Sender {
             expiries: BTreeMap::new(),
             names: None,
             left_out: BTreeSet::new(),
+            expired: BTreeMap::new(),
             time_notes: BTreeSet::new(),
             collected: 0,
             handed: 0,
@@ -187,7 +190,8 @@ impl Sender {
 
     fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
         let Described { mut record, mut topic, topic_id, partition, timestamp, time_note, place } = described;
-        if let Some(id) = topic_id.filter(|_| self.target.topic.is_none()) {
+        let is_lost = topic_id.is_some() && self.target.topic.is_none();
+        if let Some(id) = topic_id.filter(|_| is_lost) {
             topic = self.name_of(session, &id, topic.as_deref().unwrap_or_default())?;
             if topic.is_none() {
                 return Ok(());
@@ -231,7 +235,8 @@ impl Sender {
                 *self.counts.entry(topic.clone()).or_insert(count)
             }
         };
-        let index = match partition {
+        let is_keyless = is_lost && record.key.is_none() && target.spread.is_none();
+        let index = match partition.or(origin.partition.filter(|index| is_keyless && (*index as u32) < count)) {
             None => match record.key.as_deref().filter(|key| target.spread.is_none() && count > 1 && !key.is_empty()) {
                 Some(key) => self.place_key(session, &topic, count, key, origin),
                 None => self.partitioner.choose(record.key.as_deref(), count),
@@ -240,6 +245,11 @@ impl Sender {
             Some(index) => return Err(no_partition(&topic, index, count)),
         };
         if time.is_some() && !self.base.now && !self.target.allows_expired && self.has_expired(session, &topic, record.timestamp) {
+            // The other lost records must get through, and a second run would repeat those before this one.
+            if is_lost {
+                *self.expired.entry(topic).or_default() += 1;
+                return Ok(());
+            }
             let at = self.unit.map(|unit| format!("{unit} {place} of the input: ")).unwrap_or_default();
             return Err(Failure::Failed(format!(
                 "{at}the timestamp {} is beyond the retention.ms of topic '{topic}', so the record would be deleted at once; \
@@ -361,9 +371,17 @@ impl Sender {
             Failure::Interrupted { signal, so_far: why } => Failure::Interrupted { signal, so_far: format!("{why}; {so_far}") },
             other => other,
         })?;
-        if !self.left_out.is_empty() {
-            let (topics, sent) = (count(self.left_out.len(), "topic"), count(self.sent.records as usize, "other record"));
-            return Err(Failure::Failed(format!("the records of {topics} were left out; {sent} sent, which must not be sent again")));
+        for (topic, records) in &self.expired {
+            note!(
+                "left out: {} beyond the retention.ms of topic '{}', which would be deleted at once",
+                count(*records, "record"),
+                harmless(topic)
+            );
+        }
+        if !self.left_out.is_empty() || !self.expired.is_empty() {
+            let (topics, sent) =
+                (count(self.left_out.len() + self.expired.len(), "topic"), count(self.sent.records as usize, "other record"));
+            return Err(Failure::Failed(format!("records of {topics} were left out; {sent} sent, which must not be sent again")));
         }
         printed
     }

@@ -41,7 +41,9 @@ impl Migration<'_> {
             let tries = self.tries.entry(name.clone()).or_default();
             if let Some(why) = difference.as_ref().filter(|_| *tries < TRIES_MAX) {
                 *tries += 1;
-                self.say_once(format!("{why}; the source compacted it faster than it was copied, so the topic is copied again"));
+                self.say_once(format!(
+                    "{why}; the source has compacted or deleted records before they were copied, so the topic is copied again"
+                ));
                 self.forget(name);
                 self.copier.board().progress.restart();
                 self.clusters.target.import_control(&Control::Cancel { run: self.run, topics: vec![id] }).on_target()?;

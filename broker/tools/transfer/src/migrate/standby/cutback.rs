@@ -5,13 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use coreline_client::batches::Position;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_text::figures::count;
 use coreline_wire::message::import::{ClosedTopic, Control, Run};
 use coreline_wire::message::standby::{Cut, Request, TailKind};
-use coreline_wire::record::{BatchHeader, Batches};
+use coreline_wire::record::batch::HEADER_BYTES;
+use coreline_wire::record::retain::Rewriter;
+use coreline_wire::record::{BatchHeader, Batches, Compression, Records, compression};
 use coreline_wire::{ErrorCode, TopicPartition};
 
 use super::{Tail, site};
@@ -21,6 +23,8 @@ use crate::{pause, topics};
 
 /// A file ends with the batch that takes it beyond this size. So a command that is run again makes the same files.
 const FILE_BYTES: usize = 4 << 20;
+/// Most bytes of a batch when it is unpacked.
+const UNPACKED_BYTES_MAX: usize = 128 << 20;
 /// Most partitions that get a line of their own.
 const LINES_MAX: usize = 20;
 
@@ -32,6 +36,8 @@ pub(super) struct Cutback {
     pub(super) cut: Cut,
     /// The end of the log so far.
     pub(super) end: i64,
+    /// The kind of the files for the records that the other site lacks.
+    pub(super) kind: TailKind,
     /// The other site lacks the records from here on. Of those between the cut and this offset, nobody can tell.
     pub(super) missing_from: i64,
     /// By producer id, the first offsets of the transactions that began before `missing_from`, and that the other site has not committed.
@@ -48,38 +54,53 @@ impl Cutback {
         header.next_offset() > self.missing_from || header.attributes.is_transactional() && is_aborted
     }
 
-    fn is_kept(&self, header: &BatchHeader, kind: TailKind) -> bool {
-        header.record_count > 0
-            && match kind {
-                TailKind::Lost => self.is_missing(header),
-                // Without its markers, no part of a transaction is taken for a whole one.
-                TailKind::Promotion => !header.attributes.is_control(),
-                TailKind::Doubtful => !self.is_missing(header),
-            }
-    }
-
     /// Returns the number of records.
     fn keep(&self, standby: &mut Cluster, node: i32, kind: TailKind) -> Result<u64, ClientError> {
         let (from, end) = match kind {
             TailKind::Doubtful => (self.cut.offset, self.missing_from),
-            _ => (self.aborted.values().copied().fold(self.missing_from, i64::min), self.end),
+            _ if kind == self.kind => (self.aborted.values().copied().fold(self.missing_from, i64::min), self.end),
+            _ => return Ok(0),
         };
-        let (mut reader, mut file, mut records) = (Reader::new(&self.partition, from, end), BytesMut::new(), 0);
+        let (mut reader, mut file, mut records) = (Reader::new(&self.partition, from, end), Vec::new(), 0);
         loop {
             let batch = reader.next(standby)?;
-            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| self.is_kept(header, kind)) {
-                file.extend_from_slice(bytes);
-                records += if header.attributes.is_control() { 0 } else { header.record_count as u64 };
+            let is_kept = |header: &BatchHeader| header.record_count > 0 && self.is_missing(header) == (kind == self.kind);
+            if let Some((header, bytes)) = batch.as_ref().filter(|(header, _)| is_kept(header)) {
+                let unreadable = || ClientError::kafka(ErrorCode::CorruptMessage.code(), None, named(&self.partition));
+                let kept = append_from(from, header, bytes, &mut file).ok_or_else(unreadable)?;
+                records += if header.attributes.is_control() { 0 } else { kept as u64 };
             }
             // Markers alone are no loss.
             if (file.len() >= FILE_BYTES || batch.is_none() && !file.is_empty()) && records > 0 {
-                standby.keep_batches(node, self.address, kind, file.split().freeze())?;
+                standby.keep_batches(node, self.address, kind, std::mem::take(&mut file).into())?;
             }
             if batch.is_none() {
                 return Ok(records);
             }
         }
     }
+}
+
+/// Appends a batch without its records below this offset, which a trim has deleted. Returns the number of the others.
+fn append_from(offset: i64, header: &BatchHeader, batch: &[u8], file: &mut Vec<u8>) -> Option<i32> {
+    if header.base_offset >= offset {
+        file.extend_from_slice(batch);
+        return Some(header.record_count);
+    }
+    let (mut payload, mut rewriter) = (Vec::new(), Rewriter::new(header, None));
+    match header.compression()? {
+        Compression::None => payload.extend_from_slice(&batch[HEADER_BYTES..]),
+        codec => compression::decompress(codec, &batch[HEADER_BYTES..], UNPACKED_BYTES_MAX, &mut payload).ok()?,
+    }
+    let mut records = Records::new(&payload, header.record_count).ok()?;
+    for _ in 0..header.record_count {
+        let (at, record) = (records.position(), records.next()?.ok()?);
+        if header.base_offset + i64::from(record.offset_delta) >= offset {
+            rewriter.push(header, &record, &payload[at..records.position()]).ok()?;
+        }
+    }
+    let count = rewriter.record_count();
+    (count == 0 || rewriter.finish(file).is_ok()).then_some(count)
 }
 
 /// A sentence for each of the first few.
@@ -105,7 +126,7 @@ pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], kind: TailKind) -> Ou
         TailKind::Promotion => {
             "which a rejoin finds on the old site too; only if that never returns, print them with `coreline log lost DATA_DIR --uncommitted`"
         }
-        TailKind::Lost => "which `coreline log lost DATA_DIR` prints there",
+        TailKind::Lost => "which `coreline log lost DATA_DIR` prints there, with any earlier ones that you have not removed",
         TailKind::Doubtful => "which the live site may have had and deleted, so only `coreline log lost DATA_DIR --doubtful` prints them",
     };
     Ok((records > 0).then(|| format!("{place} has {}, {how}", count(records as usize, "record"))))

@@ -9,7 +9,8 @@ use std::ops::Range;
 
 use coreline_client::batches::Position;
 use coreline_client::{ClientError, Cluster, Partition, named};
-use coreline_wire::message::standby::{Cut, Fork};
+use coreline_wire::message::standby::{Cut, Fork, TailKind};
+use coreline_wire::record::BatchHeader;
 use coreline_wire::{TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -19,6 +20,17 @@ use crate::migrate::copier::first_batch;
 use crate::migrate::survey::{Clusters, LATER_EPOCHS};
 use crate::migrate::trouble::{OnSide, Outcome};
 use crate::topics::epoch_ends;
+
+/// A partition on the site that rejoins.
+pub(super) struct Ours {
+    pub(super) id: TopicId,
+    pub(super) offsets: Range<i64>,
+    pub(super) leader_epoch: i32,
+    /// That of its last batch, which an emptied log remembers too. It is -1 until the site is locked.
+    pub(super) last_epoch: i32,
+    /// The kind of the files for the records that the live site lacks.
+    pub(super) kind: TailKind,
+}
 
 /// A partition on the live site.
 pub(super) struct Live {
@@ -35,17 +47,42 @@ pub(super) struct Divergence {
     pub(super) can_go_on: bool,
 }
 
-/// `ours` are the offsets on the old site, which is the target. `live` is `None` if the source lacks the partition.
-pub(super) fn find(
-    clusters: &mut Clusters,
-    partition: &Partition,
-    id: TopicId,
-    ours: Range<i64>,
-    live: Option<Live>,
-) -> Outcome<Divergence> {
+impl Live {
+    /// Whether the live site has imported the partition since this epoch, so that its fork lies in or after it.
+    fn is_later_than(&self, epoch: i32) -> bool {
+        self.leader_epoch.saturating_sub(epoch) >= LATER_EPOCHS / 2
+    }
+
+    /// The first batch at or after this offset.
+    fn next(&self, source: &mut Cluster, partition: &Partition, offset: i64) -> Outcome<Option<BatchHeader>> {
+        let offset = Some(offset.max(self.offsets.start)).filter(|offset| *offset < self.offsets.end);
+        offset.map_or(Ok(None), |offset| first_batch(None, source, partition, offset)).on_source()
+    }
+}
+
+/// The offsets that the old site has written after the fork, and has deleted since.
+pub(super) fn deleted(source: &mut Cluster, partition: &Partition, ours: &Ours, live: &Live) -> Outcome<Option<Range<i64>>> {
+    if ours.offsets.start == 0 || !live.is_later_than(ours.leader_epoch) {
+        return Ok(None);
+    }
+    let fork = source.fork_of(TopicPartition { topic: ours.id, partition: partition.1 }).on_source()?;
+    Ok(fork.map(|fork| fork.offset..ours.offsets.start).filter(|offsets| !offsets.is_empty()))
+}
+
+/// The old site is the target. `live` is `None` if the source lacks the partition.
+pub(super) fn find(clusters: &mut Clusters, partition: &Partition, ours: Ours, live: Option<Live>) -> Outcome<Divergence> {
+    let Ours { id, offsets: ours, last_epoch, kind, .. } = ours;
     let last = if ours.is_empty() { None } else { first_batch(None, &mut clusters.target, partition, ours.end - 1).on_target()? };
     let Some(last) = last else {
-        return Ok(Divergence { cutback: None, can_go_on: live.is_some_and(|live| ours.end <= live.offsets.end) });
+        let Some(live) = live.filter(|live| ours.end <= live.offsets.end) else {
+            return Ok(Divergence { cutback: None, can_go_on: false });
+        };
+        let next = if last_epoch > 0 { live.next(&mut clusters.source, partition, ours.end)? } else { None };
+        // The epochs of a log never go back.
+        return Ok(Divergence {
+            cutback: None,
+            can_go_on: next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) >= last_epoch,
+        });
     };
     let last_epoch = last.partition_leader_epoch.max(0);
     let address = TopicPartition { topic: id, partition: partition.1 };
@@ -53,8 +90,7 @@ pub(super) fn find(
         Some(live) => match common_end(clusters, partition, &ours, last_epoch, live)? {
             None if ours.start < live.offsets.start => {
                 // A fork says nothing about the epochs that the live site has written since.
-                let is_earlier = live.leader_epoch.saturating_sub(last_epoch) >= LATER_EPOCHS / 2;
-                let fork = clusters.source.fork_of(address).on_source()?.filter(|_| is_earlier);
+                let fork = clusters.source.fork_of(address).on_source()?.filter(|_| live.is_later_than(last_epoch));
                 let end = fork.map_or(Ok(None), |fork| end_by_fork(&mut clusters.target, partition, fork, &ours)).on_target()?;
                 (end, fork.map_or(ours.end, |fork| fork.offset).min(live.offsets.start).min(ours.end))
             }
@@ -64,15 +100,15 @@ pub(super) fn find(
     };
     let (from, missing_from) = (common_end.unwrap_or(ours.start), common_end.unwrap_or(doubtful_end).max(ours.start));
     let (cut, aborted) = (Cut { offset: from, last_epoch }, open_transactions(&mut clusters.target, partition, from..missing_from));
-    let mut cutback = Cutback { partition: partition.clone(), address, cut, end: ours.end, missing_from, aborted: aborted.on_target()? };
+    let mut cutback =
+        Cutback { partition: partition.clone(), address, cut, end: ours.end, kind, missing_from, aborted: aborted.on_target()? };
     let Some(live) = live.filter(|live| from <= live.offsets.end) else {
         return Ok(Divergence { cutback: Some(cutback), can_go_on: false });
     };
     if from == ours.end {
         return Ok(Divergence { cutback: None, can_go_on: true });
     }
-    let next = Some(from.max(live.offsets.start)).filter(|next| *next < live.offsets.end);
-    let next = next.map(|next| first_batch(None, &mut clusters.source, partition, next)).transpose().on_source()?.flatten();
+    let next = live.next(&mut clusters.source, partition, from)?;
     // A promotion aborts what is open, with markers right behind what it has kept. Compaction and retention forget those transactions.
     if (live.is_compacted || from <= live.offsets.start) && common_end.is_some() {
         cutback.aborted = open_transactions(&mut clusters.target, partition, ours.start..from).on_target()?;
@@ -118,29 +154,35 @@ fn open_transactions(cluster: &mut Cluster, partition: &Partition, offsets: Rang
 /// The offset up to which both logs are the same; `None` if no batch is known to be in both.
 fn common_end(clusters: &mut Clusters, partition: &Partition, ours: &Range<i64>, last_epoch: i32, live: &Live) -> Outcome<Option<i64>> {
     let mut asked = last_epoch.min(live.leader_epoch);
-    let end = loop {
+    while asked >= 0 {
         let (common, their_end) = epoch_end(&mut clusters.source, partition, asked).on_source()?;
         let (own, own_end) = match common {
-            ..0 => return Ok(None),
+            ..0 => break,
             _ if common >= last_epoch => (last_epoch, ours.end),
             _ => epoch_end(&mut clusters.target, partition, common).on_target()?,
         };
-        if own < 0 || own >= common.min(asked) {
-            break own_end.min(their_end).min(ours.end).min(live.offsets.end);
+        let (epoch, end) = (common.min(asked), own_end.min(their_end).min(ours.end).min(live.offsets.end));
+        if (0..epoch).contains(&own) {
+            asked = own;
+            continue;
         }
-        asked = own;
-    };
-    if end <= ours.start.max(live.offsets.start) {
-        return Ok(None);
+        if end <= ours.start.max(live.offsets.start) {
+            break;
+        }
+        let Some(own) = first_batch(None, &mut clusters.target, partition, end - 1).on_target()? else { break };
+        let theirs = first_batch(None, &mut clusters.source, partition, end - 1).on_source()?;
+        let is_common = match theirs.filter(|theirs| theirs.base_offset < end && own.base_offset < end && own.record_count > 0) {
+            Some(theirs) => is_same(&theirs, &own),
+            // Compaction has removed it on one side. Then the epochs have to show that the live site has imported this partition.
+            None => live.is_later_than(epoch),
+        };
+        if is_common {
+            return Ok(Some(end));
+        }
+        // Two standbys that were both promoted have written in the same epochs.
+        asked = epoch - 1;
     }
-    let Some(own) = first_batch(None, &mut clusters.target, partition, end - 1).on_target()? else { return Ok(None) };
-    let theirs = first_batch(None, &mut clusters.source, partition, end - 1).on_source()?;
-    let is_common = match theirs.filter(|theirs| theirs.base_offset < end && own.base_offset < end && own.record_count > 0) {
-        Some(theirs) => is_same(&theirs, &own),
-        // Compaction has removed it on one side. Then the epochs have to show that the live site has imported this partition.
-        None => live.leader_epoch.saturating_sub(asked) >= LATER_EPOCHS / 2,
-    };
-    Ok(is_common.then_some(end))
+    Ok(None)
 }
 
 /// The same for a live log that begins after that offset.

@@ -225,18 +225,25 @@ impl Plan {
     fn lines(&self, memo: &Memo) -> Vec<String> {
         let until = memo.copied_ms.filter(|ms| *ms > 0).map(|ms| format!(": it has all records that the source had at {}", show_time(ms)));
         let mut lines = vec![format!("{}{}", show_age(memo.copied_ms, now_ms()), until.unwrap_or_default())];
-        if let Some(point) = &self.point {
-            let time = show_time(point.time_ms.max(memo.standby.as_ref().map_or(0, |role| role.point_ms)));
+        let role = memo.standby.clone().unwrap_or_default();
+        let point_ms = self.point.as_ref().map(|point| point.time_ms.max(role.point_ms));
+        if let Some(time) = point_ms.filter(|ms| *ms > 0).map(show_time) {
             lines.push(format!("go back to the recovery point of {time} for transactions and group offsets"));
         }
         lines.extend(cutback::lines(&self.cutbacks));
         lines.push(format!("abort the open transactions, and open {} to clients", count(self.copies.len(), "topic")));
+        // The point that a rejoin writes has no time, and lacks the topics that are copied anew.
+        if role.step == Some(Step::Rejoin) || point_ms == Some(0) {
+            let why = "a rejoin has not caught up, so the topics that it copies anew lack records or are missing, transactions may be \
+                here in part, and lost/tails/ may have records that are still in their topics";
+            lines.push(format!("warning: {why}"));
+        }
         lines.into_iter().chain(self.warnings.iter().map(|warning| format!("warning: {warning}"))).collect()
     }
 }
 
 /// False for a topic that was undeleted here, or that a switch or a rejoin has only locked. It opens as it is.
-fn is_copied(topic: &ClosedTopic) -> bool {
+pub(super) fn is_copied(topic: &ClosedTopic) -> bool {
     !Memo::of(topic).is_undeleted && topic.state.purpose != Purpose::Handover
 }
 
@@ -250,7 +257,8 @@ fn first_commit(target: &mut Cluster, copy: &ClosedTopic, index: i32, log: LogSt
                 TopicPartition { topic: copy.id, partition: index },
                 Cut { offset: header.base_offset, last_epoch: log.last_epoch.max(0) },
             );
-            return Ok(Some(Cutback { partition, address, cut, end: log.end, missing_from: cut.offset, aborted: BTreeMap::new() }));
+            let (end, kind, missing_from) = (log.end, TailKind::Promotion, cut.offset);
+            return Ok(Some(Cutback { partition, address, cut, end, kind, missing_from, aborted: BTreeMap::new() }));
         }
     }
     Ok(None)

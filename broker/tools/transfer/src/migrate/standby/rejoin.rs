@@ -5,25 +5,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use coreline_client::Settings;
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_client::{Settings, named};
 use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
-use coreline_wire::message::import::Control;
+use coreline_wire::TopicId;
+use coreline_wire::message::import::{Control, LogState};
 use coreline_wire::message::standby::{Claim, TailKind};
 
 use super::cutback::{self, Cutback};
-use super::divergence::{self, Live};
+use super::divergence::{self, Live, Ours};
 use super::point::Point;
-use super::{Options, Report, Step, site, switch, upkeep};
+use super::{Options, Report, Step, failover, site, switch, upkeep};
 use crate::migrate::plan;
 use crate::migrate::survey::{Clusters, Survey};
 use crate::migrate::trouble::{OnSide, Outcome, Trouble};
 use crate::migrate::verify::may_have_expired;
 use crate::topics::{self, id_of, offsets, partitions};
 use crate::{groups, settings, some_of};
+
+/// Most partitions that a warning names.
+const NAMED_MAX: usize = 10;
 
 /// What becomes of the old site's topics.
 #[derive(Default)]
@@ -37,6 +41,8 @@ struct Plan {
     removed: Vec<String>,
     /// The compacted ones that are cut. Their cut records may have replaced some that the live site still has.
     doubted: BTreeSet<String>,
+    /// The offsets that only this site had, and that it has deleted.
+    deleted: Vec<String>,
 }
 
 pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Report> {
@@ -49,7 +55,7 @@ pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Rep
     let first = format!("lock this cluster, abort its open transactions, and make it the standby of {}", from.brokers.join(","));
     let lines = |plan: &Plan| [vec![first.clone()], plan.lines(), warnings.clone()].concat();
     if args.copy.dry_run {
-        let plan = Plan::make(&mut clusters, &survey)?;
+        let plan = Plan::make(&mut clusters, &survey, &BTreeMap::new())?;
         return Ok(Report { status: "would rejoin", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps: lines(&plan) });
     }
     let before = site::own_topic(&mut clusters.target).on_target()?;
@@ -94,14 +100,14 @@ fn cut_back(
     site::logs(&mut clusters.target, run, &copies).on_target()?;
     let deadline = Instant::now() + clusters.target.timeout();
     switch::end_transactions(&mut clusters.target, deadline).on_target()?;
-    site::logs(&mut clusters.target, run, &copies).on_target()?;
+    let logs = site::logs(&mut clusters.target, run, &copies).on_target()?;
 
     let survey = clusters.survey()?;
-    let mut plan = Plan::make(clusters, &survey)?;
+    let mut plan = Plan::make(clusters, &survey, &copies.iter().map(|copy| copy.id).zip(logs).collect())?;
     lines(&plan).iter().for_each(|line| note!("{}", harmless(line)));
     let target = &mut clusters.target;
     let mut kept = Vec::new();
-    for kind in [TailKind::Lost, TailKind::Doubtful] {
+    for kind in TailKind::ALL {
         kept.extend(cutback::keep(target, &plan.cutbacks, kind)?);
     }
     site::note_doubts(target, run, &copies, |name| plan.doubted.contains(name))?;
@@ -139,7 +145,10 @@ fn undelete(clusters: &mut Clusters) -> Outcome<bool> {
 }
 
 impl Plan {
-    fn make(clusters: &mut Clusters, survey: &Survey) -> Outcome<Plan> {
+    /// `logs` are known only once the cluster is locked.
+    fn make(clusters: &mut Clusters, survey: &Survey, logs: &BTreeMap<TopicId, Vec<LogState>>) -> Outcome<Plan> {
+        let copies = site::copies(&mut clusters.target).on_target()?;
+        let copied = BTreeSet::from_iter(copies.iter().filter(|copy| failover::is_copied(copy)).map(|copy| copy.id));
         let ours = Vec::from_iter(survey.target.topics.iter().filter(|topic| !topic.internal).cloned());
         let by_id = BTreeMap::from_iter(survey.source.topics.iter().map(|topic| (topic.id, topic)));
         // Under another name, the records are the same, and yet the copy has to be made anew.
@@ -170,7 +179,17 @@ impl Plan {
                 if let (Some(lacking), Some(settings), true) = (lacking, their_settings.get(&topic.name), can_go_on) {
                     can_go_on = may_have_expired(clusters, &partition, lacking.end - 1, settings)?;
                 }
-                let found = divergence::find(clusters, &partition, id_of(topic), ours.clone(), live)?;
+                let (id, index) = (id_of(topic), partition.1 as usize);
+                let last_epoch = logs.get(&id).and_then(|logs| logs.get(index)).map_or(-1, |log| log.last_epoch);
+                // A standby has only records that its source has too.
+                let kind = if copied.contains(&id) { TailKind::Promotion } else { TailKind::Lost };
+                let own = Ours { id, offsets: ours.clone(), leader_epoch: topic.partitions[index].leader_epoch, last_epoch, kind };
+                if let Some(live) = &live
+                    && let Some(gone) = divergence::deleted(&mut clusters.source, &partition, &own, live)?
+                {
+                    plan.deleted.push(format!("{} to {} of {}", gone.start, gone.end - 1, named(&partition)));
+                }
+                let found = divergence::find(clusters, &partition, own, live)?;
                 ends.push(found.cutback.as_ref().map_or(ours.end, |cutback| cutback.cut.offset));
                 can_go_on &= found.can_go_on;
                 plan.cutbacks.extend(found.cutback);
@@ -190,7 +209,7 @@ impl Plan {
     fn lines(&self) -> Vec<String> {
         let mut lines = cutback::lines(&self.cutbacks);
         if lines.is_empty() {
-            lines.push("move nothing to lost/tails/, because the live site has all records".to_owned());
+            lines.push("move nothing to lost/tails/, because the live site has all records that are here".to_owned());
         }
         let compared = Vec::from_iter(self.doubted.iter().filter(|name| self.common.ends.contains_key(*name)).cloned());
         for (names, what) in [
@@ -204,6 +223,12 @@ impl Plan {
             "continue {}, and take the live site's group offsets, settings, ACLs, quotas, users and schemas",
             count(self.common.ends.len(), "topic")
         ));
+        if !self.deleted.is_empty() {
+            let more = (self.deleted.len() > NAMED_MAX).then(|| format!("and {} more", self.deleted.len() - NAMED_MAX));
+            let named = Vec::from_iter(self.deleted.iter().take(NAMED_MAX).cloned().chain(more)).join(", ");
+            let advice = "keep that site's lost/tails/*.promotion, which may have some of them";
+            lines.push(format!("warning: this site has deleted offsets that the live site lacks: {named}; {advice}"));
+        }
         lines
     }
 }

@@ -100,10 +100,12 @@ pub(super) fn take(
     step: Option<Step>,
 ) -> Outcome<ClosedTopic> {
     let old = before.map(Memo::of).unwrap_or_default();
+    // A rejoin replaces the recovery point.
+    let point_ms = old.standby.as_ref().filter(|_| step != Some(Step::Rejoin)).map_or(0, |role| role.point_ms);
     let memo = Memo {
         from: clusters.from.brokers.clone(),
         protection: memo::protection(&clusters.from),
-        standby: Some(Role { site: survey.site, step, has_forks: false, ..old.standby.clone().unwrap_or_default() }),
+        standby: Some(Role { site: survey.site, step, point_ms, has_forks: false }),
         ..old
     };
     take_with(&mut clusters.target, claim, &survey.label, memo)
