@@ -5,6 +5,8 @@ const readline = require('node:readline')
 // KafkaJS tells a member its generation nowhere else.
 const ConsumerGroup = require('kafkajs/src/consumer/consumerGroup')
 
+const cause = (error) => (error.cause ? cause(error.cause) : error)
+
 async function member(args, { client, retry, print }) {
   const owned = new Map()
   const next = new Map()
@@ -38,7 +40,7 @@ async function member(args, { client, retry, print }) {
   // KafkaJS leaves that to the application.
   consumer.on(consumer.events.CRASH, ({ payload }) => {
     if (payload.restart) return
-    if (payload.error.name === 'KafkaJSGroupCoordinatorNotFound') setTimeout(run, 100)
+    if (cause(payload.error).name === 'KafkaJSGroupCoordinatorNotFound') setTimeout(run, 100)
     else print({ event: 'error', reason: String(payload.error) })
   })
   const commit = async () => {
