@@ -1,4 +1,4 @@
-//! Deliberate faults of shrink, backup and migration, which the test of operations in any order must find.
+//! Deliberate faults of shrink, backup, migration and the standby, which tests must find or recover from.
 //!
 //! Commands run in processes of their own, so the variable `CORELINE_PLANTED_FAULT` chooses one. A release build has none of them.
 
