@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.Optional;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** A share consumer with Kafka's own client. broker/tests/clients/queues.rs describes its arguments and output. */
@@ -14,6 +15,16 @@ public final class Worker {
             return AcknowledgeType.REJECT;
         }
         return job.startsWith("poison") || job.startsWith("retry") && delivery == 1 ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT;
+    }
+
+    private static boolean isConfirmed(KafkaShareConsumer<String, String> consumer) {
+        try {
+            var outcomes = consumer.commitSync(Duration.ofSeconds(2));
+            return !outcomes.isEmpty() && outcomes.values().stream().allMatch(Optional::isEmpty);
+        } catch (TimeoutException late) {
+            // On a busy host, the client throws this instead of returning it for each partition.
+            return false;
+        }
     }
 
     public static void main(String[] args) {
@@ -37,8 +48,7 @@ public final class Worker {
                         finished.add(record.value());
                     }
                 }
-                var outcomes = consumer.commitSync(Duration.ofSeconds(2));
-                if (!outcomes.isEmpty() && outcomes.values().stream().allMatch(Optional::isEmpty)) {
+                if (isConfirmed(consumer)) {
                     finished.forEach(job -> System.out.println("done " + job));
                 }
             }
