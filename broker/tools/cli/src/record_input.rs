@@ -28,7 +28,8 @@ pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
     let partition =
         given.set("partition").map(|index| index.text().parse().map_err(|_| wrong(index, "\"partition\"", "a whole number, such as 0")));
     let time = time(&given, now_ms)?;
-    Ok(Described { record, topic, topic_id, partition: partition.transpose()?, timestamp: time.ms, time_note: time.note, place: 0 })
+    let offset = given.set("offset").filter(|_| topic_id.is_some()).and_then(|offset| offset.text().parse().ok()).filter(|at| *at >= 0);
+    Ok(Described { record, topic, topic_id, partition: partition.transpose()?, offset, timestamp: time.ms, time_note: time.note, place: 0 })
 }
 
 #[derive(Default)]

@@ -2,6 +2,7 @@
 
 mod encoded;
 mod placement;
+mod receipts;
 mod send;
 mod source;
 

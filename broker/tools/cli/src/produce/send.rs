@@ -8,6 +8,7 @@ use coreline_transfer::settings;
 use serde::{Serialize, Serializer};
 
 use super::placement::{Origin, Placement};
+use super::receipts::{self, Receipts};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
 use crate::client::{ClientError, Cluster, Partition};
@@ -98,6 +99,8 @@ pub(crate) struct Sender {
     left_out: BTreeSet<String>,
     /// By topic, the number of lost records that were left out because they have expired.
     expired: BTreeMap<String, usize>,
+    /// From the first lost record on.
+    receipts: Option<Receipts>,
     /// Each is printed once.
     time_notes: BTreeSet<&'static str>,
     collected: usize,
@@ -142,6 +145,7 @@ impl Sender {
             names: None,
             left_out: BTreeSet::new(),
             expired: BTreeMap::new(),
+            receipts: None,
             time_notes: BTreeSet::new(),
             collected: 0,
             handed: 0,
@@ -189,13 +193,19 @@ impl Sender {
     }
 
     fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
-        let Described { mut record, mut topic, topic_id, partition, timestamp, time_note, place } = described;
+        let Described { mut record, mut topic, topic_id, partition, offset, timestamp, time_note, place } = described;
         let is_lost = topic_id.is_some() && self.target.topic.is_none();
+        let mut receipt = None;
         if let Some(id) = topic_id.filter(|_| is_lost) {
-            topic = self.name_of(session, &id, topic.as_deref().unwrap_or_default())?;
-            if topic.is_none() {
-                return Ok(());
+            let Some(name) = self.name_of(session, &id, topic.as_deref().unwrap_or_default())? else { return Ok(()) };
+            if let (Some(index), Some(offset), Some(timestamp)) = (partition, offset, timestamp) {
+                record.timestamp = timestamp;
+                receipt = self.receipts(session)?.check(&mut session.cluster, (&id, (name.clone(), index), offset), &record)?;
+                if receipt.is_none() {
+                    return Ok(());
+                }
             }
+            topic = Some(name);
         }
         let is_empty_line =
             self.unit == Some("line") && record.key.is_none() && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty());
@@ -245,7 +255,7 @@ impl Sender {
             Some(index) => return Err(no_partition(&topic, index, count)),
         };
         if time.is_some() && !self.base.now && !self.target.allows_expired && self.has_expired(session, &topic, record.timestamp) {
-            // The other lost records must get through, and a second run would repeat those before this one.
+            // The other lost records must get through.
             if is_lost {
                 *self.expired.entry(topic).or_default() += 1;
                 return Ok(());
@@ -259,8 +269,22 @@ impl Sender {
         }
         self.collected += 1;
         self.place = place;
-        let full = self.producer.push(&(topic, index), &record);
+        let partition = (topic, index);
+        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, receipt));
+        let full = self.producer.push(&partition, &record);
         if full || self.collected >= self.target.records_per_flush { self.hand_over(session, Producer::send) } else { Ok(()) }
+    }
+
+    fn receipts(&mut self, session: &mut Session) -> Result<&mut Receipts, Failure> {
+        let receipts = match self.receipts.take() {
+            Some(receipts) => receipts,
+            None => {
+                // The receipts are counted off from here on.
+                self.flush(session)?;
+                Receipts::open(&mut session.cluster).map_err(without_receipts)?
+            }
+        };
+        Ok(self.receipts.insert(receipts))
     }
 
     /// False if the user may not read the topic's settings, since producing needs no such right.
@@ -335,8 +359,11 @@ impl Sender {
             self.partitioner.batch_sent();
         }
         let mut placed = Vec::new();
+        // No lost record is under way while others lack their receipts.
+        let send = if self.receipts.is_some() { Producer::flush } else { send };
         let result = send(&mut self.producer, &mut session.cluster, &mut placed);
-        self.has_failed = result.is_err();
+        let stored = self.receipts.as_mut().map_or(Ok(()), |receipts| receipts.store(&mut session.cluster, &placed));
+        self.has_failed = result.is_err() || stored.is_err();
         self.sent.records += placed.iter().map(|p| u64::from(p.records.unsigned_abs())).sum::<u64>();
         while let Some(&(_, place)) = self.ends.front().filter(|(records, _)| *records <= self.producer.leading_records) {
             self.sent.read_to = self.unit.map(|_| place);
@@ -355,6 +382,7 @@ impl Sender {
             }
             self.sent.placed.insert((row.topic.clone(), row.partition), row);
         }
+        stored.map_err(without_receipts)?;
         Ok(result?)
     }
 
@@ -371,6 +399,9 @@ impl Sender {
             Failure::Interrupted { signal, so_far: why } => Failure::Interrupted { signal, so_far: format!("{why}; {so_far}") },
             other => other,
         })?;
+        if let Some(repeated @ 1..) = self.receipts.as_ref().map(|receipts| receipts.repeated) {
+            note!("left out: {} that the cluster has already; to send any again, name their topic", count(repeated, "record"));
+        }
         for (topic, records) in &self.expired {
             note!(
                 "left out: {} beyond the retention.ms of topic '{}', which would be deleted at once",
@@ -381,7 +412,7 @@ impl Sender {
         if !self.left_out.is_empty() || !self.expired.is_empty() {
             let (topics, sent) =
                 (count(self.left_out.len() + self.expired.len(), "topic"), count(self.sent.records as usize, "other record"));
-            return Err(Failure::Failed(format!("records of {topics} were left out; {sent} sent, which must not be sent again")));
+            return Err(Failure::Failed(format!("records of {topics} were left out; {sent} sent")));
         }
         printed
     }
@@ -417,6 +448,11 @@ impl Sender {
         }
         said
     }
+}
+
+fn without_receipts(error: ClientError) -> Failure {
+    let next = "`coreline produce TOPIC -f json` sends the records of one topic without it";
+    Failure::Failed(format!("topic '{}' keeps lost records from being sent twice: {error}; {next}", receipts::TOPIC))
 }
 
 /// Number of partitions of a topic.

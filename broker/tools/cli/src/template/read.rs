@@ -25,6 +25,8 @@ pub(crate) struct Described {
     /// It counts before the name, which may have passed to another topic.
     pub(crate) topic_id: Option<String>,
     pub(crate) partition: Option<i32>,
+    /// Where it was. Only a record with a topic id has it.
+    pub(crate) offset: Option<i64>,
     pub(crate) timestamp: Option<i64>,
     /// What the user should know if that timestamp is used.
     pub(crate) time_note: Option<&'static str>,
