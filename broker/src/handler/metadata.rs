@@ -31,6 +31,7 @@ use coreline_wire::acl::ResourceType;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{self, TopicId};
+use coreline_wire::message::standby;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
@@ -302,7 +303,7 @@ fn describe(topic: &TopicImage, version: i16) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(topic.name.to_string().into())))
         .with_topic_id(if version >= 10 { uuid(topic.id) } else { uuid(TopicId::ZERO) })
-        .with_is_internal(topic.is_internal() || &*topic.name == coreline_wire::message::standby::TOPIC)
+        .with_is_internal(topic.is_internal() || &*topic.name == standby::TOPIC || standby::is_fallback(&topic.name))
 }
 
 /// Fills in the partitions of each topic that has no error.

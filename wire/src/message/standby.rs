@@ -17,6 +17,11 @@ pub const SOURCE: &str = "standby of cluster ";
 /// The note of a topic that was undeleted on a standby. The command reads it as JSON.
 pub const UNDELETED_NOTE: &str = r#"{"is_undeleted":true}"#;
 
+/// Whether a topic holds the records of another one while a standby copies that anew. Its name is [`TOPIC`], a hyphen and that topic's id.
+pub fn is_fallback(name: &str) -> bool {
+    name.strip_prefix(TOPIC).is_some_and(|rest| rest.starts_with('-'))
+}
+
 /// Unless a variant says otherwise, the answer is that of other [controls](super::import::Control). Variants are only added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
@@ -84,6 +89,17 @@ pub enum Request {
     },
     /// Is answered with [`ForkResponse`].
     ForkOf(TopicPartition),
+    /// Renames a [fallback](is_fallback). A topic that has the name is deleted in the same step.
+    Reinstate {
+        /// The run that has the topics.
+        run: Run,
+        /// The fallback.
+        topic: TopicId,
+        /// Its name from now on.
+        name: String,
+        /// The time of that deletion.
+        now_ms: i64,
+    },
 }
 
 /// The state in which a command expects the cluster that it takes.

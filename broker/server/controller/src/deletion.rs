@@ -139,7 +139,7 @@ pub(super) fn purge(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRe
     [vec![MetadataRecord::RemoveTopic { id: topic.id.0 }], forget].concat()
 }
 
-fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<MetadataRecord> {
+pub(super) fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<MetadataRecord> {
     // An unfinished import is only a part of a copy, and its command must find the id free.
     if image.closure(topic.id).is_some() && (image.standby().is_none() || image.imports.reborn.contains_key(&topic.id))
         || check_feature(image).is_err()
@@ -152,7 +152,12 @@ fn delete(image: &MetadataImage, topic: &TopicImage, now_ms: i64) -> Vec<Metadat
 }
 
 /// With `replace_at_ms`, a topic that has the name is deleted at that time.
-fn undelete(image: &MetadataImage, id: TopicId, name: &str, replace_at_ms: Option<i64>) -> Result<Vec<MetadataRecord>, ApiError> {
+pub(super) fn undelete(
+    image: &MetadataImage,
+    id: TopicId,
+    name: &str,
+    replace_at_ms: Option<i64>,
+) -> Result<Vec<MetadataRecord>, ApiError> {
     // The answer to an earlier attempt was lost.
     if image.topic_id(name) == Some(id) {
         return Ok(Vec::new());

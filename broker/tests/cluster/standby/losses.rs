@@ -238,12 +238,7 @@ fn trial(seed: u64) {
         east.cluster.kill(&Vec::from_iter(0..nodes));
     }
     let promoted = west.fail_over().fails_with(0, &[]);
-    // Only then may a transaction be torn, and the command says so.
-    let is_whole =
-        !promoted.contains("being copied anew") || promoted.split("being copied anew").nth(1).is_some_and(|rest| !rest.contains("state"));
-    if is_whole {
-        check_transactions(&west);
-    }
+    check_transactions(&west);
     if !is_split {
         east.revive();
     }
@@ -260,9 +255,7 @@ fn trial(seed: u64) {
     east.catch_up();
     check_records(&east, &west, &acknowledged, &operator);
     east.ok("standby promote --execute");
-    if is_whole {
-        check_transactions(&east);
-    }
+    check_transactions(&east);
     check_queue(&east, &operator);
     [&mut east, &mut west].into_iter().for_each(|site| site.cluster.wait_until_whole());
     drop(follow);

@@ -3,6 +3,7 @@
 mod following;
 mod losses;
 mod promoting;
+mod second_loss;
 
 use std::fs::{self, File};
 use std::process::Command;

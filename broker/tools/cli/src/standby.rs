@@ -40,6 +40,9 @@ struct Copying {
     /// Copy no ACLs, and go on even if only the source enforces ACLs.
     #[arg(long)]
     without_acls: bool,
+    /// Remove a topic before it is copied anew, for lack of disk space. A promotion meanwhile lacks its records.
+    #[arg(long)]
+    without_fallback: bool,
     #[command(flatten)]
     source: Source,
 }
@@ -88,11 +91,11 @@ pub struct Rejoin {
 
 impl Copying {
     fn options(&self, execute: bool) -> Options {
-        let Copying { replicas, keep_local, without_acls, .. } = *self;
+        let Copying { replicas, keep_local, without_acls, without_fallback, .. } = *self;
         let max_lag = Duration::from_secs(1);
         // A command that is meant to end gives up after a while of errors.
         let copy = migrate::Options { dry_run: !execute, once: true, replicas, keep_local, without_acls, max_lag, ..Default::default() };
-        Options { copy, point_every: Duration::from_millis(500) }
+        Options { copy, point_every: Duration::from_millis(500), without_fallback }
     }
 
     fn source(&self, remote: &Remote) -> Result<Settings, Failure> {

@@ -19,10 +19,24 @@ pub(crate) enum Fault {
     PromotionCutsNothing,
     /// It fails after it has aborted the open transactions. `tests/cluster/standby/promoting.rs` resumes it.
     PromotionEndsEarly,
+    /// A rejoin ends when it has written its point. `tests/cluster/standby/second_loss.rs` has this one and the next two.
+    RejoinEndsLocked,
+    /// It ends before its first cut.
+    RejoinEndsUncut,
+    /// A command ends when it has removed a topic in order to copy it anew.
+    EndsBeforeCopyingAnew,
 }
 
 impl Fault {
     pub(crate) fn is_planted(self) -> bool {
         cfg!(debug_assertions) && std::env::var("CORELINE_PLANTED_FAULT").is_ok_and(|chosen| chosen == format!("{self:?}"))
+    }
+
+    /// Ends the command as a kill would.
+    pub(crate) fn exit_if_planted(self) {
+        if self.is_planted() {
+            note!("a planted fault");
+            std::process::exit(1);
+        }
     }
 }

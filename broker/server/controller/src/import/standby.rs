@@ -7,11 +7,12 @@ use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, TopicId, TopicPartition};
 use coreline_wire::message::import::{Closure, Purpose, Run};
-use coreline_wire::message::standby::{Claim, Cut, Request, SOURCE, TOPIC, UNDELETED_NOTE};
+use coreline_wire::message::standby::{Claim, Cut, Request, SOURCE, TOPIC, UNDELETED_NOTE, is_fallback};
 
 use super::{Draft, Outcome, check_text, fenced, is_closed, refuse};
 use crate::api::{ApiError, NewTopic};
 use crate::decision::Env;
+use crate::deletion;
 
 /// The purpose of a standby's copies. The source's producers go on with their ids after a switch.
 const COPY: Purpose = Purpose::Import { retires_producers: false };
@@ -41,6 +42,7 @@ impl Draft {
                 (run, self.bound(*run, offsets, ImportRecord::Settle))
             }
             Request::Fork { run, forks } => (run, self.bound(*run, forks, ImportRecord::Fork)),
+            Request::Reinstate { run, topic, name, now_ms } => (run, self.reinstate(*run, *topic, name, *now_ms)),
             _ => return refuse(ErrorCode::InvalidRequest, "The broker that is asked answers this itself."),
         };
         done.map(|()| (*run, Vec::new()))
@@ -124,6 +126,19 @@ impl Draft {
             self.extend([MetadataRecord::partition_state(id, PartitionImage { leader_epoch, partition_epoch, unclean_epoch, ..now })]);
         }
         self.add(ImportRecord::Cut(topic, cuts.to_vec()));
+        Ok(())
+    }
+
+    /// Only a deleted topic can get another name. Both steps are one entry, because a full disk may remove a deleted topic at any moment.
+    fn reinstate(&mut self, run: Run, id: TopicId, name: &str, now_ms: i64) -> Outcome<()> {
+        let closure = self.held(run, id)?.clone();
+        match self.topic(id)? {
+            topic if &*topic.name == name => return Ok(()),
+            topic if is_fallback(&topic.name) && is_of_standby(&closure) => self.extend(deletion::delete(&self.image, topic, now_ms)),
+            _ => return refuse(ErrorCode::InvalidRequest, "This topic is no fallback."),
+        }
+        self.extend(deletion::undelete(&self.image, id, name, Some(now_ms))?);
+        self.close(id, closure);
         Ok(())
     }
 

@@ -38,15 +38,16 @@ impl Migration<'_> {
             let name = &of_topic[0].partition.0;
             let Some(id) = self.survey.copied.iter().find(|topic| topic.name == *name).map(id_of) else { continue };
             let difference = self.difference(of_topic)?;
-            let tries = self.tries.entry(name.clone()).or_default();
-            if let Some(why) = difference.as_ref().filter(|_| *tries < TRIES_MAX) {
-                *tries += 1;
+            if let Some(why) = difference.as_ref().filter(|_| self.tries.get(name).is_none_or(|tries| *tries < TRIES_MAX)) {
+                self.make_fallback(name)?;
+                *self.tries.entry(name.clone()).or_default() += 1;
                 self.say_once(format!(
                     "{why}; the source has compacted or deleted records before they were copied, so the topic is copied again"
                 ));
                 self.forget(name);
                 self.copier.board().progress.restart();
                 self.clusters.target.import_control(&Control::Cancel { run: self.run, topics: vec![id] }).on_target()?;
+                Fault::EndsBeforeCopyingAnew.exit_if_planted();
                 return self.sync_topics();
             }
             let mut board = self.copier.board();

@@ -37,7 +37,8 @@ pub(super) struct Memo {
     /// In the note of a standby's own topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) standby: Option<super::standby::Role>,
-    /// The topic was undeleted on a standby, so it stays although the source lacks it. The controller writes this.
+    /// The topic was undeleted on a standby, so it stays although the source lacks it. The controller writes this. A rejoin notes it for
+    /// the site's own topics until it has cut them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_undeleted: bool,
 }

@@ -82,14 +82,17 @@ pub(super) struct Survey {
     pub(super) gone: BTreeSet<String>,
     /// The target's closed topics from this source.
     pub(super) closed: BTreeMap<String, ClosedTopic>,
+    /// Those of a standby.
+    pub(super) fallbacks: Vec<ClosedTopic>,
     pub(super) ledger: Ledger,
 }
 
 impl Survey {
-    fn new(source: Metadata, target: Metadata, closed: Vec<ClosedTopic>, selection: &Selection, is_standby: bool) -> Outcome<Survey> {
+    fn new(source: Metadata, target: Metadata, mut closed: Vec<ClosedTopic>, selection: &Selection, is_standby: bool) -> Outcome<Survey> {
         let mut survey = Survey { label: label(&source, is_standby), ..Survey::default() };
         survey.ledger = Ledger::new(&survey.label, &target, &closed);
         let marks = survey.ledger.stored()?.unwrap_or_default();
+        survey.fallbacks = closed.extract_if(.., |topic| standby::is_fallback(&topic.name)).collect();
         let mut closed: BTreeMap<_, _> = closed.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
         let served: BTreeMap<_, _> = target.topics.iter().map(|topic| (&topic.name, topic)).collect();
         for topic in source.topics.iter().filter(|topic| !topic.internal && selection.has(&topic.name)) {

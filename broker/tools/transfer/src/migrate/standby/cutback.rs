@@ -126,7 +126,7 @@ pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], kind: TailKind) -> Ou
         TailKind::Promotion => {
             "which a rejoin finds on the old site too; only if that never returns, print them with `coreline log lost DATA_DIR --uncommitted`"
         }
-        TailKind::Lost => "which `coreline log lost DATA_DIR` prints there, with any earlier ones that you have not removed",
+        TailKind::Lost => "which `coreline log lost DATA_DIR` prints there",
         TailKind::Doubtful => "which the live site may have had and deleted, so only `coreline log lost DATA_DIR --doubtful` prints them",
     };
     Ok((records > 0).then(|| format!("{place} has {}, {how}", count(records as usize, "record"))))

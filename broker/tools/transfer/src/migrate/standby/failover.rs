@@ -22,7 +22,7 @@ use coreline_wire::{TopicId, TopicPartition};
 
 use super::cutback::{self, Cutback, Reader};
 use super::point::Point;
-use super::{Options, Report, Role, Step, site, upkeep};
+use super::{Options, Report, Role, Step, fallback, site, upkeep};
 use crate::import::{self, Ending, Importer};
 use crate::migrate::memo::{self, Memo};
 use crate::migrate::trouble::{OnSide, Outcome, Trouble};
@@ -75,7 +75,9 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
         upkeep::keep_for_long(target, &[&copy]).on_target()?;
         target.deleted_topics(&UndeleteBesideConsumers(earlier, copy.name, true)).on_target()?;
     }
-    let (run, plan) = (own.state.run, Plan::make(target, &own)?);
+    let (run, point) = (own.state.run, Point::read(target)?.unwrap_or_default());
+    fallback::reinstate(target, run, &point)?.iter().for_each(|name| note!("warning: {}", harmless(&falling_back(name))));
+    let plan = Plan::make(target, &own)?;
     plan.lines(memo).iter().for_each(|line| note!("{}", harmless(line)));
     let kept = cutback::keep(target, &plan.cutbacks, TailKind::Promotion)?;
     for copy in &plan.copies {
@@ -95,14 +97,13 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
     // The cuts have raised leader epochs.
     let copies = site::copies(target).on_target()?;
     let logs = abort_open_transactions(target, run, &copies)?;
-    if Fault::PromotionEndsEarly.is_planted() {
-        return Err(Trouble::failed("a planted fault"));
-    }
+    Fault::PromotionEndsEarly.exit_if_planted();
+    let copies = copies.into_iter().filter(|copy| goes_back(copy, plan.point.as_ref()));
+    let copies = BTreeMap::from_iter(copies.map(|copy| (copy.name.clone(), copy)));
     let groups = match plan.point {
         Some(point) => point.groups,
         None => groups::stored(target, |_| true).on_target()?,
     };
-    let copies = BTreeMap::from_iter(copies.into_iter().filter(is_copied).map(|copy| (copy.name.clone(), copy)));
     for why in mirror::set_groups(target, groups, &copies, &logs, false)? {
         note!("warning: a group keeps the older offsets that it has here: {}", harmless(&why));
     }
@@ -129,6 +130,10 @@ fn going_back(copy: &ClosedTopic) -> String {
         "topic '{}' was shrunk or replaced after the recovery point; the earlier topic takes the place of its unfinished copy",
         copy.name
     )
+}
+
+fn falling_back(name: &str) -> String {
+    format!("topic '{name}' was being copied anew; its earlier records take the place of the unfinished copy, under a new topic id")
 }
 
 /// Comes before the standby writes anything of its own.
@@ -192,10 +197,14 @@ impl Plan {
         let logs = site::logs(target, own.state.run, &copies).on_target()?;
         site::logs(target, own.state.run, std::slice::from_ref(own)).on_target()?;
         let mut point = Point::read(target)?;
+        // A rejoin cuts nothing while a topic is only locked.
+        let is_uncut = point.take_if(|point| point.time_ms == 0 && copies.iter().any(is_only_locked)).is_some();
+        let fallbacks = point.as_ref().map_or(Ok(Vec::new()), |point| fallback::names(target, point))?;
         let ids = BTreeMap::from_iter(copies.iter().map(|copy| (copy.name.as_str(), copy.id)));
         point.iter_mut().for_each(|point| point.keep_only(|name| ids.get(name).copied()));
-        let (mut cutbacks, mut short, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-        for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| is_copied(copy)) {
+        let (mut cutbacks, mut short, mut warnings) =
+            (Vec::new(), Vec::new(), Vec::from_iter(fallbacks.iter().map(|name| falling_back(name))));
+        for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| goes_back(copy, point.as_ref()) && !fallbacks.contains(&copy.name)) {
             let Some(point) = point.as_ref().filter(|_| !Fault::PromotionCutsNothing.is_planted()) else { break };
             for (index, log) in (0..).zip(logs) {
                 // A partition that is newer than the point has no commit from before it.
@@ -204,7 +213,7 @@ impl Plan {
                 cutbacks.extend(first_commit(target, copy, index, log, whole_to)?);
             }
         }
-        if point.is_none() && copies.iter().any(is_copied) {
+        if point.is_none() && !is_uncut && copies.iter().any(is_copied) {
             warnings.push("the first copy has not ended, so records are missing, and transactions may be here in part".to_owned());
         }
         short.dedup();
@@ -232,19 +241,27 @@ impl Plan {
         }
         lines.extend(cutback::lines(&self.cutbacks));
         lines.push(format!("abort the open transactions, and open {} to clients", count(self.copies.len(), "topic")));
-        // The point that a rejoin writes has no time, and lacks the topics that are copied anew.
         if role.step == Some(Step::Rejoin) || point_ms == Some(0) {
-            let why = "a rejoin has not caught up, so the topics that it copies anew lack records or are missing, transactions may be \
-                here in part, and lost/tails/ may have records that are still in their topics";
+            let why = "a rejoin has not caught up, so this site lacks what the other one has written; its own later records may be in lost/tails/";
             lines.push(format!("warning: {why}"));
         }
         lines.into_iter().chain(self.warnings.iter().map(|warning| format!("warning: {warning}"))).collect()
     }
 }
 
-/// False for a topic that was undeleted here, or that a switch or a rejoin has only locked. It opens as it is.
+/// False for a topic that was undeleted here, or that has this site's own records.
 pub(super) fn is_copied(topic: &ClosedTopic) -> bool {
-    !Memo::of(topic).is_undeleted && topic.state.purpose != Purpose::Handover
+    !Memo::of(topic).is_undeleted && !is_only_locked(topic)
+}
+
+/// By a switch or a rejoin.
+pub(super) fn is_only_locked(topic: &ClosedTopic) -> bool {
+    topic.state.purpose == Purpose::Handover
+}
+
+/// Whether a promotion takes a topic back to the point. Otherwise it opens as it is.
+fn goes_back(topic: &ClosedTopic, point: Option<&Point>) -> bool {
+    is_copied(topic) || !is_only_locked(topic) && point.is_some_and(|point| point.has(&topic.name, topic.id))
 }
 
 /// The end of a log from its first commit at or after this offset.
@@ -269,7 +286,7 @@ fn abort_open_transactions(target: &mut Cluster, run: Run, copies: &[ClosedTopic
     let (mut importer, mut all) = (Importer::new(run), mirror::Logs::new());
     let logs = site::logs(target, run, copies).on_target()?;
     // This cluster's own coordinators end the transactions of a topic that was only locked.
-    for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| copy.state.purpose != Purpose::Handover) {
+    for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| !is_only_locked(copy)) {
         for (index, mut log) in (0..).zip(logs) {
             let partition = (copy.name.clone(), index);
             if log.last_stable < log.end {

@@ -12,10 +12,12 @@
 //! | `switch`, `failover` | `promote` while the source runs, and after its loss |
 //! | `rejoin`, `divergence` | making a cluster with a past a standby; where its logs part from the source's |
 //! | `cutback` | moving the end of a log to `lost/tails/` |
+//! | `fallback` | keeping a topic's records while it is copied anew |
 
 mod cutback;
 mod divergence;
 mod failover;
+mod fallback;
 mod follow;
 mod point;
 mod rejoin;
@@ -41,6 +43,8 @@ pub struct Options {
     pub copy: super::Options,
     /// Time between two recovery points.
     pub point_every: Duration,
+    /// A topic that is copied anew is removed first.
+    pub without_fallback: bool,
 }
 
 /// What `promote` or `rejoin` has done, or would do.

@@ -36,6 +36,7 @@ const PAUSE_MS_MIN: u32 = 250;
 /// See the module documentation. `storage/FORMAT.md` has its stored form.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Point {
+    /// 0 in the point of a rejoin.
     pub(super) time_ms: i64,
     /// By name, the id of each topic and the ends of its partitions.
     pub(super) ends: BTreeMap<String, (TopicId, Vec<i64>)>,
@@ -51,6 +52,10 @@ impl Point {
     /// Name, id, number and end of each partition.
     pub(super) fn logs(&self) -> impl Iterator<Item = (&String, TopicId, i32, i64)> {
         self.ends.iter().flat_map(|(name, (id, ends))| (0..).zip(ends).map(move |(index, end)| (name, *id, index, *end)))
+    }
+
+    pub(super) fn has(&self, name: &str, id: TopicId) -> bool {
+        self.ends.get(name).is_some_and(|(own, _)| *own == id)
     }
 
     /// Forgets the topics whose names have other ids now. Their offsets would make groups skip records of the new topics.

@@ -12,17 +12,20 @@ use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
 use coreline_wire::TopicId;
-use coreline_wire::message::import::{Control, LogState};
+use coreline_wire::message::import::{Begin, ClosedTopic, Control, LogState, NewTopic};
 use coreline_wire::message::standby::{Claim, TailKind};
 
 use super::cutback::{self, Cutback};
 use super::divergence::{self, Live, Ours};
 use super::point::Point;
-use super::{Options, Report, Step, failover, site, switch, upkeep};
+use super::{Options, Report, Step, failover, fallback, site, switch, upkeep};
+use crate::groups::Groups;
+use crate::migrate::memo::Memo;
 use crate::migrate::plan;
 use crate::migrate::survey::{Clusters, Survey};
 use crate::migrate::trouble::{OnSide, Outcome, Trouble};
 use crate::migrate::verify::may_have_expired;
+use crate::planted::Fault;
 use crate::topics::{self, id_of, offsets, partitions};
 use crate::{groups, settings, some_of};
 
@@ -33,9 +36,11 @@ const NAMED_MAX: usize = 10;
 #[derive(Default)]
 struct Plan {
     cutbacks: Vec<Cutback>,
-    /// The ends of the logs that go on, as in a point.
-    common: Point,
-    /// The topics that the live site has too, and that cannot go on.
+    /// By name, the id of each topic and the ends of what both sites have.
+    common: BTreeMap<String, (TopicId, Vec<i64>)>,
+    /// The topics whose logs the live site continues.
+    continued: BTreeSet<String>,
+    /// Those that it has too, and that cannot go on.
     anew: Vec<String>,
     /// Those that it lacks.
     removed: Vec<String>,
@@ -61,7 +66,7 @@ pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Rep
     let before = site::own_topic(&mut clusters.target).on_target()?;
     let own = site::take(&mut clusters, &survey, Claim::Lock { now_ms: 0 }, before.as_ref(), Some(Step::Rejoin))?;
     let (plan, kept) =
-        cut_back(&mut clusters, &own, &lines).inspect_err(|_| note!("this cluster stays locked, and the same command resumes"))?;
+        cut_back(args, &mut clusters, &own, &lines).inspect_err(|_| note!("this cluster stays locked, and the same command resumes"))?;
     let began_ms = now_ms();
     let mut migration = site::start(args, clusters, &own)?;
     // Until then, the groups have the old site's offsets.
@@ -86,9 +91,13 @@ pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Rep
 }
 
 /// Leaves the locked cluster with logs that the source continues. Also returns where the other records are.
+///
+/// The live site may be lost at any moment, so each step leaves a cluster that can be promoted. While a topic is only locked, nothing has
+/// been cut. From then on, the point says where all transactions are whole.
 fn cut_back(
+    args: &Options,
     clusters: &mut Clusters,
-    own: &coreline_wire::message::import::ClosedTopic,
+    own: &ClosedTopic,
     lines: &dyn Fn(&Plan) -> Vec<String>,
 ) -> Outcome<(Plan, Vec<String>)> {
     let run = own.state.run;
@@ -96,45 +105,65 @@ fn cut_back(
     site::logs(&mut clusters.target, run, std::slice::from_ref(own)).on_target()?;
     // A topic that was deleted only here may still have records that the source lacks.
     undelete(clusters)?;
-    let copies = site::copies(&mut clusters.target).on_target()?;
+    let mut copies = site::copies(&mut clusters.target).on_target()?;
     site::logs(&mut clusters.target, run, &copies).on_target()?;
     let deadline = Instant::now() + clusters.target.timeout();
     switch::end_transactions(&mut clusters.target, deadline).on_target()?;
     let logs = site::logs(&mut clusters.target, run, &copies).on_target()?;
 
     let survey = clusters.survey()?;
-    let mut plan = Plan::make(clusters, &survey, &copies.iter().map(|copy| copy.id).zip(logs).collect())?;
+    let plan = Plan::make(clusters, &survey, &copies.iter().map(|copy| copy.id).zip(logs).collect())?;
     lines(&plan).iter().for_each(|line| note!("{}", harmless(line)));
-    let target = &mut clusters.target;
+    let (producers, target) = (plan::producers(&args.copy, &mut clusters.source)?, &mut clusters.target);
     let mut kept = Vec::new();
     for kind in TailKind::ALL {
         kept.extend(cutback::keep(target, &plan.cutbacks, kind)?);
     }
-    site::note_doubts(target, run, &copies, |name| plan.doubted.contains(name))?;
-    for copy in &copies {
-        let goes_on = plan.common.ends.contains_key(&copy.name);
-        if goes_on && cutback::cut(target, run, copy, &plan.cutbacks)? {
-            continue;
-        }
-        if goes_on {
+    let earlier = Point::read(target)?;
+    let fallbacks = earlier.as_ref().map_or(Ok(Vec::new()), |earlier| fallback::names(target, earlier))?;
+    let mut point = plan.point(&copies, groups::stored(target, |topic| plan.common.contains_key(topic)).on_target()?, earlier, &fallbacks);
+    point.write(target, own)?;
+    Fault::RejoinEndsLocked.exit_if_planted();
+    site::note(target, run, &mut copies, |copy| {
+        let has_doubts = site::as_copy(copy).has_doubts.max(Some(plan.doubted.contains(&copy.name)));
+        Memo { has_doubts, is_undeleted: !failover::is_copied(copy), ..Memo::default() }
+    })?;
+    // A cut can take the marker of a transaction, and only an import takes the abort of a promotion.
+    let topics = copies.iter().filter(|copy| failover::is_only_locked(copy)).map(|copy| as_import(copy, &survey)).collect();
+    plan::begin(target, Begin { run: Some(run), source: own.state.source.clone(), producers, topics, validate_only: false })?;
+    Fault::RejoinEndsUncut.exit_if_planted();
+    let mut continued = Vec::new();
+    for copy in site::copies(target).on_target()?.into_iter().filter(|copy| plan.common.contains_key(&copy.name)) {
+        if plan.continued.contains(&copy.name) {
+            if cutback::cut(target, run, &copy, &plan.cutbacks)? {
+                continued.push(copy);
+                continue;
+            }
             note!("topic '{}' is copied anew, because its tier has records that the live site lacks", harmless(&copy.name));
-            plan.common.ends.remove(&copy.name);
+        }
+        if !args.without_fallback && survey.source.topic(&copy.name).is_some_and(|theirs| id_of(theirs) == copy.id) {
+            fallback::make(target, own, &mut point, (&copy, &plan.common[&copy.name].1), producers)?;
         }
         target.import_control(&Control::Cancel { run, topics: vec![copy.id] }).on_target()?;
+        Fault::EndsBeforeCopyingAnew.exit_if_planted();
     }
+    site::note(target, run, &mut continued, site::as_copy)?;
     // Such a topic may have got its name back only now.
     if undelete(clusters)? {
-        let (mut rest, more) = cut_back(clusters, own, lines)?;
+        let (mut rest, more) = cut_back(args, clusters, own, lines)?;
         rest.cutbacks.extend(plan.cutbacks);
         let besides = if kept.is_empty() { "" } else { "besides those, " };
         kept.extend(more.iter().map(|more| format!("{besides}{more}")));
         return Ok((rest, kept));
     }
-    let target = &mut clusters.target;
-    // What both sites have was whole when the live one was promoted.
-    plan.common.groups = groups::stored(target, |topic| plan.common.ends.contains_key(topic)).on_target()?;
-    plan.common.write(target, own)?;
     Ok((plan, kept))
+}
+
+/// Puts the epochs of a locked topic above those of the live site.
+fn as_import(topic: &ClosedTopic, survey: &Survey) -> NewTopic {
+    let theirs = survey.source.topic(&topic.name).map_or(&[][..], |theirs| &theirs.partitions);
+    let leader_epochs = (0..topic.leaders.len()).map(|index| theirs.get(index).map_or(0, |p| p.leader_epoch.max(0))).collect();
+    NewTopic { name: topic.name.clone(), id: Some(topic.id), leader_epochs, ..NewTopic::default() }
 }
 
 /// Brings back the source's topics that are deleted here, where their names are free. True if there were any.
@@ -197,8 +226,9 @@ impl Plan {
             if plan.cutbacks.len() > cut_before && our_settings.get(&topic.name).is_some_and(settings::Settings::is_compacted) {
                 plan.doubted.insert(topic.name.clone());
             }
+            plan.common.insert(topic.name.clone(), (id_of(topic), ends));
             match (can_go_on, survey.source.topic(&topic.name)) {
-                (true, _) => _ = plan.common.ends.insert(topic.name.clone(), (id_of(topic), ends)),
+                (true, _) => _ = plan.continued.insert(topic.name.clone()),
                 (false, Some(_)) => plan.anew.push(topic.name.clone()),
                 (false, None) => plan.removed.push(topic.name.clone()),
             }
@@ -206,12 +236,30 @@ impl Plan {
         Ok(plan)
     }
 
+    /// What both sites have was whole when the live one was promoted. A copy may lag behind that, so its earlier point counts too.
+    /// `fallbacks` are the names under which that point has one.
+    fn point(&self, topics: &[ClosedTopic], groups: Groups, earlier: Option<Point>, fallbacks: &[String]) -> Point {
+        let mut point = Point { time_ms: 0, ends: self.common.clone(), groups };
+        let Some(mut earlier) = earlier else { return point };
+        for copy in topics.iter().filter(|copy| failover::is_copied(copy)) {
+            let before = earlier.ends.get(&copy.name).filter(|(id, _)| *id == copy.id).map_or(&[][..], |(_, ends)| ends);
+            let ends = point.ends.get_mut(&copy.name).into_iter().flat_map(|(_, ends)| ends);
+            ends.enumerate().for_each(|(index, end)| *end = before.get(index).copied().unwrap_or(0).min(*end));
+        }
+        point.ends.extend(fallbacks.iter().filter_map(|name| earlier.ends.remove_entry(name)));
+        groups::retain(&mut earlier.groups, |_, topic, _, _| fallbacks.iter().any(|name| name == topic));
+        for (name, group) in earlier.groups {
+            point.groups.entry(name).or_insert_with(|| group.clone()).topics.extend(group.topics);
+        }
+        point
+    }
+
     fn lines(&self) -> Vec<String> {
         let mut lines = cutback::lines(&self.cutbacks);
         if lines.is_empty() {
             lines.push("move nothing to lost/tails/, because the live site has all records that are here".to_owned());
         }
-        let compared = Vec::from_iter(self.doubted.iter().filter(|name| self.common.ends.contains_key(*name)).cloned());
+        let compared = Vec::from_iter(self.doubted.iter().filter(|name| self.continued.contains(*name)).cloned());
         for (names, what) in [
             (&self.removed, "then remove the topics that the live site lacks"),
             (&self.anew, "then copy anew the topics that cannot be continued"),
@@ -221,7 +269,7 @@ impl Plan {
         }
         lines.push(format!(
             "continue {}, and take the live site's group offsets, settings, ACLs, quotas, users and schemas",
-            count(self.common.ends.len(), "topic")
+            count(self.continued.len(), "topic")
         ));
         if !self.deleted.is_empty() {
             let more = (self.deleted.len() > NAMED_MAX).then(|| format!("and {} more", self.deleted.len() - NAMED_MAX));

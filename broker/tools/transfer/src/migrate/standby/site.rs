@@ -7,7 +7,7 @@ use coreline_reports::now_ms;
 use coreline_text::visible::harmless;
 use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, LogState, Part, Run};
-use coreline_wire::message::standby::{Claim, Request, TOPIC};
+use coreline_wire::message::standby::{Claim, Request, TOPIC, is_fallback};
 
 use super::upkeep::Upkeep;
 use super::{Options, Role, Step};
@@ -41,9 +41,9 @@ pub(super) fn own_topic(cluster: &mut Cluster) -> Result<Option<ClosedTopic>, Cl
     Ok(closed.into_iter().find(|topic| topic.name == TOPIC))
 }
 
-/// The closed topics of a standby, without its own.
+/// The closed topics of a standby, without its own and its fallbacks.
 pub(super) fn copies(cluster: &mut Cluster) -> Result<Vec<ClosedTopic>, ClientError> {
-    Ok(topics::closed(cluster)?.into_iter().filter(|topic| topic.name != TOPIC).collect())
+    Ok(topics::closed(cluster)?.into_iter().filter(|topic| topic.name != TOPIC && !is_fallback(&topic.name)).collect())
 }
 
 pub(super) fn role(own: &ClosedTopic) -> Role {
@@ -141,16 +141,19 @@ pub(super) fn lock_schemas(cluster: &mut Cluster) -> Outcome<()> {
     Ok(())
 }
 
-/// Notes for each of these topics whether it has to be compared with the source.
-pub(super) fn note_doubts(target: &mut Cluster, run: Run, topics: &[ClosedTopic], has_doubts: impl Fn(&str) -> bool) -> Outcome<()> {
-    for some in topics.chunks(NOTES_AT_ONCE) {
-        let note = |topic: &ClosedTopic| {
-            let has_doubts = Some(has_doubts(&topic.name) || Memo::of(topic).has_doubts == Some(true));
-            (topic.id, Memo { has_doubts, ..Memo::default() }.note())
-        };
-        target.import_control(&Control::Note { run, notes: some.iter().map(note).collect() }).on_target()?;
+/// Replaces the notes of these topics with the memos that `change` makes of them.
+pub(super) fn note(target: &mut Cluster, run: Run, topics: &mut [ClosedTopic], change: impl Fn(&ClosedTopic) -> Memo) -> Outcome<()> {
+    for some in topics.chunks_mut(NOTES_AT_ONCE) {
+        some.iter_mut().for_each(|topic| topic.state.note = change(topic).note());
+        let notes = some.iter().map(|topic| (topic.id, topic.state.note.clone())).collect();
+        target.import_control(&Control::Note { run, notes }).on_target()?;
     }
     Ok(())
+}
+
+/// The memo of a topic that is a copy from now on. It has to be compared with the source only if it had doubts before.
+pub(super) fn as_copy(topic: &ClosedTopic) -> Memo {
+    Memo { has_doubts: Some(Memo::of(topic).has_doubts == Some(true)), ..Memo::default() }
 }
 
 /// The logs of these topics, in their order, once their leaders obey the run and have committed all records.

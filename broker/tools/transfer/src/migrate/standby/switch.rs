@@ -244,8 +244,8 @@ pub(super) fn end_transactions(cluster: &mut Cluster, deadline: Instant) -> Resu
 
 /// Makes the locked site a standby that has all records up to this point, and leaves the copying to `follow`.
 fn turn(args: &Options, mut clusters: Clusters, own: &ClosedTopic, point: Point) -> Outcome<()> {
-    let copies = site::copies(&mut clusters.target).on_target()?;
-    site::note_doubts(&mut clusters.target, own.state.run, &copies, |_| false)?;
+    let mut copies = site::copies(&mut clusters.target).on_target()?;
+    site::note(&mut clusters.target, own.state.run, &mut copies, site::as_copy)?;
     point.write(&mut clusters.target, own)?;
     let migration = site::start(args, clusters, own)?;
     migration.copier.board().progress.copied_ms = point.time_ms;

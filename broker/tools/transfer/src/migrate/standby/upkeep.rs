@@ -23,7 +23,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest};
 use uuid::Uuid;
 
 use super::point::{Point, Taker};
-use super::{Options, Role, site};
+use super::{Options, Role, fallback, site};
 use crate::migrate::bulletin::Carrier;
 use crate::migrate::memo::Memo;
 use crate::migrate::migration::{Chore, Migration};
@@ -69,6 +69,7 @@ pub(in crate::migrate) struct Upkeep {
     has_capable_source: bool,
     /// The credentials of the source and of the standby.
     credentials: [Vec<(Login, Keys)>; 2],
+    without_fallback: bool,
     taker: Taker,
     point_every: Duration,
     point_due: Instant,
@@ -90,6 +91,7 @@ impl Upkeep {
             spared: rights::caller(&mut clusters.target)?.user,
             has_capable_source: site::is_capable(&mut clusters.source).on_source()?,
             credentials: Default::default(),
+            without_fallback: args.without_fallback,
             taker: Taker::default(),
             point_every: args.point_every,
             point_due: Instant::now(),
@@ -275,13 +277,26 @@ impl Migration<'_> {
     pub(super) fn store_point(&mut self, mut point: Point) -> Outcome<()> {
         self.confirm()?;
         point.keep_only(|name| self.survey.closed.get(name).map(|copy| copy.id));
-        let Migration { clusters, standby: Some(upkeep), .. } = self else { return Ok(()) };
+        let Migration { clusters, survey, standby: Some(upkeep), .. } = self else { return Ok(()) };
         if upkeep.stored.as_ref().is_none_or(|stored| !stored.is_same(&point)) {
             point.write(&mut clusters.target, &upkeep.own)?;
         }
         let groups = point.groups.clone();
-        (upkeep.role.point_ms, upkeep.stored) = (point.time_ms, Some(point));
+        upkeep.role.point_ms = point.time_ms;
+        fallback::remove(&mut clusters.target, upkeep.own.state.run, &survey.fallbacks, upkeep.stored.insert(point))?;
         self.write_groups(groups, false)
+    }
+
+    /// Comes before a copy is made anew. The other topics are copied meanwhile.
+    pub(in crate::migrate) fn make_fallback(&mut self, name: &str) -> Outcome<()> {
+        let Migration { clusters: Clusters { target, .. }, standby: Some(upkeep), .. } = self else { return Ok(()) };
+        let Upkeep { own, stored: Some(point), pending, without_fallback: false, .. } = upkeep else { return Ok(()) };
+        let copies = Vec::from_iter(site::copies(target).on_target()?.into_iter().filter(|copy| copy.name == name));
+        let ends = Vec::from_iter(site::logs(target, self.run, &copies).on_target()?.concat().iter().map(|log| log.end));
+        // The source may have compacted its records since, so the new copy can reach it without them.
+        *pending = None;
+        self.meter.end();
+        copies.iter().try_for_each(|copy| fallback::make(target, own, point, (copy, &ends), self.producers))
     }
 
     /// Lets the standby compact and upload what no promotion will cut. Before the first point, a promotion cuts nothing.
@@ -291,10 +306,12 @@ impl Migration<'_> {
         let Some(point) = upkeep.stored.as_ref().or(upkeep.pending.as_ref()) else { return Ok(()) };
         let mut settings = settings::read(&mut clusters.target, &names).on_target()?;
         settings.retain(|_, settings| settings.is_compacted() || settings.is_tiered());
-        let mut ends =
-            BTreeMap::from_iter(settings.keys().filter_map(|name| {
-                point.ends.get(name).filter(|(id, _)| survey.closed.get(name).is_some_and(|copy| copy.id == *id)).cloned()
-            }));
+        let mut ends = BTreeMap::from_iter(settings.keys().filter_map(|name| {
+            // A promotion puts the topic that the point has under this name in the place of the copy, and cuts only that one.
+            let candidates = [Some(point), upkeep.pending.as_ref().filter(|_| point.ends.contains_key(name))];
+            let id = survey.closed.get(name)?.id;
+            candidates.into_iter().flatten().find(|point| point.has(name, id)).map(|point| point.ends[name].clone())
+        }));
         let is_news = |(id, ends): &(&TopicId, &Vec<i64>)| upkeep.settled.get(id) != Some(ends);
         let news = Vec::from_iter(ends.iter().filter(is_news).map(|(id, ends)| (*id, Vec::from_iter((0..).zip(ends.iter().copied())))));
         for some in news.chunks(AT_ONCE) {

@@ -1,0 +1,123 @@
+//! The live site is lost while the standby copies a topic anew, or an operator hands the same records back again.
+
+use coreline_testkit::cli;
+use coreline_testkit::waiting::wait_until;
+
+use super::Site;
+use crate::CORELINE;
+
+const FALLBACK: &str = "__coreline-standby-";
+
+impl Site {
+    /// Runs a command that a planted fault ends.
+    fn run_until(&self, fault: &str, line: &str) {
+        let mut command = cli::command(CORELINE, self.address(), &Vec::from_iter(line.split_whitespace()));
+        cli::feed(command.env("CORELINE_PLANTED_FAULT", fault), b"").fails(1, "a planted fault");
+    }
+
+    fn has_fallback(&self) -> bool {
+        self.ok("topic list --internal").contains(FALLBACK)
+    }
+}
+
+/// The old site and the live one. Topic `trimmed` has to be copied anew, and two transactions have ended only on the old site.
+fn parted_sites() -> (Site, Site) {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create trimmed other");
+    east.ok("produce trimmed -v deleted");
+    let mut application = east.transactor("application", false);
+    let write = |application: &mut coreline_testkit::transactor::Transactor, value| {
+        ["trimmed", "other"].into_iter().for_each(|topic| application.write(topic, 0, value).unwrap());
+    };
+    write(&mut application, "common");
+    application.end(true).unwrap();
+    write(&mut application, "across");
+    east.ok("offsets commit g trimmed:0=2");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    application.end(true).unwrap();
+    east.ok("produce other -v plain");
+    write(&mut application, "stray");
+    application.end(true).unwrap();
+    east.ok("topic trim trimmed -o 1");
+    (east, west)
+}
+
+#[test]
+fn a_site_whose_rejoin_has_ended_at_any_step_is_promoted_with_whole_transactions_and_each_record_once() {
+    for (fault, is_cut) in [("RejoinEndsLocked", false), ("RejoinEndsUncut", true), ("EndsBeforeCopyingAnew", true)] {
+        let (east, west) = parted_sites();
+        east.run_until(fault, &format!("standby rejoin --execute --from {}", west.address()));
+        east.fail_over().ok();
+        assert!(!east.has_fallback(), "{fault}");
+        // An open transaction would hide this record.
+        east.ok("produce trimmed -v last");
+        let expected = if is_cut { "common\nlast\n" } else { "common\nacross\nstray\nlast\n" };
+        assert_eq!(east.ok("consume trimmed -e"), expected, "{fault}");
+        assert_eq!(east.ok("consume other -e").contains("across"), !is_cut, "{fault}");
+        assert_eq!(east.ok("consume trimmed -g g -n 1"), if is_cut { "last\n" } else { "across\n" }, "{fault}");
+        let lost = east.ok(&format!("log lost {} --topic other", east.cluster.data_dir(0).display()));
+        east.feed("produce -f json", &lost).ok();
+        assert_eq!(east.ok("consume other -e"), "common\nacross\nplain\nstray\n", "{fault}");
+    }
+}
+
+#[test]
+fn a_resumed_rejoin_keeps_its_fallback_until_the_new_copy_is_whole() {
+    let (east, west) = parted_sites();
+    let rejoin = format!("standby rejoin --execute --from {}", west.address());
+    east.run_until("EndsBeforeCopyingAnew", &rejoin);
+    east.run_until("RejoinEndsUncut", &rejoin);
+    let plan = east.ok(&format!("standby promote --source-lost --from 127.0.0.1:{}", coreline_testkit::probe::free_port()));
+    assert!(east.has_fallback() && plan.contains("topic 'trimmed' was being copied anew"), "{plan}");
+    east.ok(&rejoin);
+    assert!(!east.has_fallback());
+    assert_eq!(east.ok("consume trimmed -e"), "deleted\ncommon\n");
+}
+
+#[test]
+fn a_rejoin_without_a_fallback_takes_no_room_for_one() {
+    let (east, west) = parted_sites();
+    east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --without-fallback --from {}", west.address()));
+    assert!(!east.has_fallback());
+}
+
+#[test]
+fn a_loss_while_follow_copies_a_compacted_topic_anew_opens_its_earlier_records() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create state -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0 -c delete.retention.ms=1");
+    east.feed("produce state -K :", "gone:gone\nstays:stays\n").ok();
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    east.ok("produce state -k gone --tombstone");
+    wait_until("the tombstone to go", || {
+        east.ok("produce state -k other -v other");
+        !east.ok("consume state -e -f json").contains("gone")
+    });
+    west.run_until("EndsBeforeCopyingAnew", &format!("standby follow --from {}", east.address()));
+    west.fail_over().ok();
+    assert!(west.ok("consume state -e").contains("stays") && !west.has_fallback());
+}
+
+#[test]
+fn no_record_is_handed_back_twice_also_after_a_switch_and_a_further_loss() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("produce t --create -v common");
+    let _follow = west.follow(&east, "");
+    for value in ["first", "second"] {
+        west.catch_up();
+        west.fail_over().ok();
+        east.ok(&format!("produce t -v {value}"));
+        east.rejoin(&west).ok();
+        west.feed("produce -f json", &east.lost()).ok();
+        east.catch_up();
+        east.ok("standby promote --execute");
+    }
+    east.feed("produce -f json", &east.lost()).fails(0, "2 records that the cluster has already");
+    assert_eq!(east.ok("consume t -e"), "common\nfirst\nsecond\n");
+    east.feed("produce t -f json", &east.lost()).ok();
+    assert_eq!(east.ok("consume t -e"), "common\nfirst\nsecond\nfirst\nsecond\n");
+}
