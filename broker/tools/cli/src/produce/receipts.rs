@@ -1,6 +1,6 @@
 //! `Receipts`: tells the records of `coreline log lost` that a cluster has already, so that a hand-back can be run again.
 //!
-//! Such a record is still at its offset, or was handed back before. A topic has a receipt for each of the latter, so a standby has them too.
+//! Such a record is still at its offset, or was handed back before and has a receipt. The receipts are in a topic, so a standby has them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
