@@ -132,6 +132,7 @@ fn switch(programs: &Programs, mut promote: Command) -> BTreeMap<String, Duratio
 }
 
 #[test]
+#[ignore = "long: six nodes with TLS, and stock clients"]
 fn stock_clients_follow_switches_there_and_back() {
     needs!("openssl");
     let Some(commands) = Commands::prepare() else { return };
