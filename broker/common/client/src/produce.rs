@@ -109,6 +109,11 @@ impl Producer {
         })
     }
 
+    /// Replaces the codec and its level for the records that are not yet sent, and returns the former ones.
+    pub fn compress_with(&mut self, (codec, level): (Compression, Option<i32>)) -> (Compression, Option<i32>) {
+        (std::mem::replace(&mut self.producing.codec, codec), std::mem::replace(&mut self.producing.level, level))
+    }
+
     /// Adds a record; true if the partition's batch, or all batches together, are large enough to send.
     pub fn push(&mut self, partition: &Partition, record: &NewRecord) -> bool {
         let pending = match self.pending.get_mut(partition) {

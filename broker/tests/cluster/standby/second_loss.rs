@@ -5,6 +5,7 @@ use coreline_testkit::waiting::wait_until;
 
 use super::Site;
 use crate::CORELINE;
+use crate::tier_trial::EARLIEST_LOCAL;
 
 const FALLBACK: &str = "__coreline-standby-";
 
@@ -58,9 +59,10 @@ fn a_site_whose_rejoin_has_ended_at_any_step_is_promoted_with_whole_transactions
         assert_eq!(east.ok("consume trimmed -e"), expected, "{fault}");
         assert_eq!(east.ok("consume other -e").contains("across"), !is_cut, "{fault}");
         assert_eq!(east.ok("consume trimmed -g g -n 1"), if is_cut { "last\n" } else { "across\n" }, "{fault}");
-        let lost = east.ok(&format!("log lost {} --topic other", east.cluster.data_dir(0).display()));
-        east.feed("produce -f json", &lost).ok();
+        east.feed("produce -f json", &east.lost()).ok();
         assert_eq!(east.ok("consume other -e"), "common\nacross\nplain\nstray\n", "{fault}");
+        let expected = if is_cut { "common\nlast\nacross\nstray\n" } else { expected };
+        assert_eq!(east.ok("consume trimmed -e"), expected, "{fault}");
     }
 }
 
@@ -75,6 +77,60 @@ fn a_resumed_rejoin_keeps_its_fallback_until_the_new_copy_is_whole() {
     east.ok(&rejoin);
     assert!(!east.has_fallback());
     assert_eq!(east.ok("consume trimmed -e"), "deleted\ncommon\n");
+}
+
+#[test]
+fn a_site_that_rejoins_an_opened_fallback_hands_back_only_its_own_records() {
+    let (east, west) = parted_sites();
+    west.ok("produce trimmed -v west");
+    east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --from {}", west.address()));
+    east.fail_over().ok();
+    west.rejoin(&east).ok();
+    assert_eq!(west.lost_values(), ["west"]);
+    east.feed("produce -f json", &west.lost()).ok();
+    assert_eq!(east.ok("consume trimmed -e"), "common\nwest\n");
+}
+
+#[test]
+fn no_transaction_is_torn_where_the_tier_has_records_that_a_rejoin_has_to_cut() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("topic create t -c remote.storage.enable=true -c segment.ms=200 -c local.retention.ms=1");
+    east.ok("produce t -v common");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    let mut application = east.transactor("application", false);
+    application.write("t", 0, "stray").unwrap();
+    application.end(true).unwrap();
+    let (mut client, partition) = (crate::schemas::connect(east.address()).unwrap(), ("t".to_owned(), 0));
+    wait_until("the marker to leave the disk", || {
+        east.ok("produce t -v later");
+        client.offsets_at(std::slice::from_ref(&partition), EARLIEST_LOCAL, false).unwrap()[&partition].offset > 2
+    });
+    east.run_until("RejoinEndsUncut", &format!("standby rejoin --execute --from {}", west.address()));
+    east.fail_over().ok();
+    assert_eq!(east.ok("consume t -e"), "common\n");
+}
+
+#[test]
+fn a_record_is_handed_back_again_if_only_its_receipt_has_reached_the_standby() {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("produce t --create -v common");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    // It fits into the topic only when it is compressed.
+    let large = "x".repeat(3 << 20) + "\n";
+    east.feed("produce t -z zstd", &large).ok();
+    east.rejoin(&west).ok();
+    west.feed("produce -f json", &east.lost()).ok();
+    east.fail_over().ok();
+    east.feed("produce --create -f json", &west.ok("consume __coreline-receipts -e -f json")).ok();
+    east.ok("produce t -v other");
+    (0..2).for_each(|_| drop(east.feed("produce -f json", &east.lost()).ok()));
+    assert!(east.ok("consume t -e") == format!("common\nother\n{large}"));
 }
 
 #[test]

@@ -1,40 +1,55 @@
 //! `Receipts`: tells the records of `coreline log lost` that a cluster has already, so that a hand-back can be run again.
 //!
-//! Such a record is still at its offset, or was handed back before and has a receipt. The receipts are in a topic, so a standby has them.
+//! Such a record is still at its offset, or at the one that its receipt names. The receipts are in a topic, so a standby has them. It may
+//! have a receipt without the record, so that is looked up too.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use bytes::Buf;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Compression;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use sha2::{Digest, Sha256};
 
-use crate::client::offsets::LATEST;
+use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::peek::Peek;
 use crate::client::produce::{NewRecord, Placed, Producer, Producing};
 use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
 
 /// It has one partition. `storage/FORMAT.md` describes its records.
 pub(super) const TOPIC: &str = "__coreline-receipts";
-/// All receipts are read into memory, so the topic keeps about 130 million.
+/// All receipts are read into memory, so the topic keeps about 38 million.
 const SETTINGS: [(&str, &str); 4] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "1073741824"), ("segment.bytes", "134217728")];
 const REPLICAS_MAX: usize = 3;
 /// Most receipts in one record.
 const AT_ONCE: usize = 8_192;
 const FETCH_BYTES: i32 = 1 << 20;
+/// Each partition that has got lost records has a window in memory.
+const WINDOW_RECORDS_MAX: usize = 4_096;
 
-/// Stands for a record and for the place at which it was lost.
-pub(super) type Receipt = [u8; 8];
+/// The first bytes of a SHA-256.
+type Hash = [u8; 8];
+
+/// Says where a lost record was sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Receipt {
+    /// Of the record and of the place at which it was lost.
+    origin: Hash,
+    /// Of the record as it was sent.
+    content: Hash,
+    index: i32,
+    offset: i64,
+}
 
 /// See the module documentation.
 pub(super) struct Receipts {
-    /// Those of earlier commands, sorted.
+    /// Those of earlier commands, by their origins.
     stored: Vec<Receipt>,
-    /// The offsets that were read last, and the receipts of their committed records.
-    window: (Partition, Range<i64>, BTreeSet<Receipt>),
+    /// What was read last, by partition and by whether only committed records were.
+    windows: BTreeMap<(Partition, bool), Window>,
     /// For each record that is not yet acknowledged its receipt, if it is a lost one.
     awaited: BTreeMap<Partition, VecDeque<Option<Receipt>>>,
     producer: Producer,
@@ -42,19 +57,68 @@ pub(super) struct Receipts {
     pub(super) repeated: usize,
 }
 
-/// The leader epoch is left out: two sites may have used the same one, so only the content tells their records apart.
-fn receipt<'a>(
-    (topic_id, index, offset, timestamp): (&str, i32, i64, i64),
-    [key, value]: [Option<&'a [u8]>; 2],
-    headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>,
-) -> Receipt {
-    let mut hash = Sha256::new_with_prefix(format!("{topic_id} {index} {offset} {timestamp}"));
-    for field in [key, value].into_iter().chain(headers.flat_map(|(name, value)| [Some(name.as_bytes()), value])) {
-        hash.update(format!(" {}:", field.map_or(-1, |bytes| bytes.len() as i64)));
-        hash.update(field.unwrap_or_default());
-    }
+/// A stretch of a log.
+#[derive(Default)]
+struct Window {
+    log_start: i64,
+    offsets: Range<i64>,
+    /// Timestamp and content, by offset.
+    records: BTreeMap<i64, (i64, Hash)>,
+}
+
+fn first_bytes(hash: Sha256) -> Hash {
     let hash = hash.finalize();
     std::array::from_fn(|place| hash[place])
+}
+
+fn content<'a>([key, value]: [Option<&'a [u8]>; 2], headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>) -> Hash {
+    let mut hash = Sha256::new();
+    for field in [key, value].into_iter().chain(headers.flat_map(|(name, value)| [Some(name.as_bytes()), value])) {
+        hash.update(format!("{}:", field.map_or(-1, |bytes| bytes.len() as i64)));
+        hash.update(field.unwrap_or_default());
+    }
+    first_bytes(hash)
+}
+
+fn content_of(record: &NewRecord) -> Hash {
+    content([record.key.as_deref(), record.value.as_deref()], record.headers.iter().map(|(name, value)| (&**name, value.as_deref())))
+}
+
+/// Two sites may have used the same leader epoch, so only the content tells their records apart.
+fn origin((topic_id, index, offset): (&str, i32, i64), timestamp: i64, content: Hash) -> Hash {
+    first_bytes(Sha256::new_with_prefix(format!("{topic_id} {index} {offset} {timestamp} ")).chain_update(content))
+}
+
+impl Receipt {
+    fn encode(&self) -> Vec<u8> {
+        [&self.origin[..], &self.content, &self.index.to_be_bytes(), &self.offset.to_be_bytes()].concat()
+    }
+
+    fn take(bytes: &mut &[u8]) -> Option<Receipt> {
+        let (origin, content) = (bytes.try_get_u64().ok()?.to_be_bytes(), bytes.try_get_u64().ok()?.to_be_bytes());
+        Some(Receipt { origin, content, index: bytes.try_get_i32().ok()?, offset: bytes.try_get_i64().ok()? })
+    }
+}
+
+impl Window {
+    fn read(cluster: &mut Cluster, (partition, committed): &(Partition, bool), offset: i64) -> Result<Window, ClientError> {
+        let mut window = Window { offsets: offset..i64::MAX, ..Window::default() };
+        if cluster.topics(std::slice::from_ref(&partition.0), false)?.iter().any(|topic| topic.partitions.len() > partition.1 as usize) {
+            window.log_start = offset_at(cluster, partition, EARLIEST)?;
+            let peek = Peek { offsets: window.offsets.clone(), bytes: FETCH_BYTES, committed: *committed };
+            let peeked = cluster.peek(partition, &peek, &mut |record| {
+                let content = content([record.key, record.value], record.headers.iter().map(|(name, value)| (&**name, *value)));
+                window.records.insert(record.offset, (record.timestamp, content));
+                window.records.len() < WINDOW_RECORDS_MAX
+            })?;
+            window.offsets.end = peeked.next;
+        }
+        Ok(window)
+    }
+}
+
+fn offset_at(cluster: &mut Cluster, partition: &Partition, time: i64) -> Result<i64, ClientError> {
+    Ok(cluster.offsets_at(std::slice::from_ref(partition), time, false)?.get(partition).map_or(0, |at| at.offset))
 }
 
 impl Receipts {
@@ -66,56 +130,56 @@ impl Receipts {
         }
         cluster.topics(&[TOPIC.to_owned()], false)?;
         let (partition, mut stored) = ((TOPIC.to_owned(), 0), Vec::new());
-        let mut offsets = 0..cluster.offsets_at(std::slice::from_ref(&partition), LATEST, false)?.get(&partition).map_or(0, |at| at.offset);
+        let mut offsets = 0..offset_at(cluster, &partition, LATEST)?;
         while !offsets.is_empty() {
             let peek = Peek { offsets: offsets.clone(), bytes: FETCH_BYTES, committed: false };
             let peeked = cluster.peek(&partition, &peek, &mut |record| {
-                stored.extend_from_slice(record.value.unwrap_or_default().as_chunks().0);
+                let mut rest = record.value.unwrap_or_default();
+                stored.extend(std::iter::from_fn(|| Receipt::take(&mut rest)));
                 true
             })?;
             ClientError::check(if peeked.is_short { ErrorCode::OffsetNotAvailable.code() } else { 0 }, None, || "its leader".into())?;
             offsets.start = peeked.next;
         }
-        stored.sort_unstable();
+        stored.sort_unstable_by_key(|receipt| receipt.origin);
         let producing = Producing { acks: -1, codec: Compression::None, level: None, idempotent: false, batch_bytes: 1 << 19 };
         let producer = Producer::new(cluster, producing)?;
-        Ok(Receipts { stored, window: Default::default(), awaited: BTreeMap::new(), producer, repeated: 0 })
+        Ok(Receipts { stored, windows: BTreeMap::new(), awaited: BTreeMap::new(), producer, repeated: 0 })
     }
 
-    /// The receipt of a record that was at this offset of the topic with this id. `None` if the cluster has the record already.
+    /// The origin of a record that was at this offset of the topic with this id. `None` if the cluster has the record already.
     pub(super) fn check(
         &mut self,
         cluster: &mut Cluster,
         (id, partition, offset): (&str, Partition, i64),
         record: &NewRecord,
-    ) -> Result<Option<Receipt>, ClientError> {
-        let headers = record.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
-        let own = receipt((id, partition.1, offset, record.timestamp), [record.key.as_deref(), record.value.as_deref()], headers);
-        let is_repeated = self.stored.binary_search(&own).is_ok() || self.window_at(cluster, id, partition, offset)?.contains(&own);
-        self.repeated += usize::from(is_repeated);
-        Ok((!is_repeated).then_some(own))
-    }
-
-    fn window_at(&mut self, cluster: &mut Cluster, id: &str, partition: Partition, offset: i64) -> Result<&BTreeSet<Receipt>, ClientError> {
-        if self.window.0 != partition || !self.window.1.contains(&offset) {
-            let (peek, mut present) = (Peek { offsets: offset..i64::MAX, bytes: FETCH_BYTES, committed: true }, BTreeSet::new());
-            let exists =
-                cluster.topics(std::slice::from_ref(&partition.0), false)?.iter().any(|t| t.partitions.len() > partition.1 as usize);
-            let peeked = exists.then(|| {
-                cluster.peek(&partition, &peek, &mut |record| {
-                    let headers = record.headers.iter().map(|(name, value)| (&**name, *value));
-                    present.insert(receipt((id, partition.1, record.offset, record.timestamp), [record.key, record.value], headers));
-                    true
-                })
-            });
-            let end = peeked.transpose()?.map_or(i64::MAX, |peeked| peeked.next);
-            self.window = (partition, offset..end, present);
+    ) -> Result<Option<Hash>, ClientError> {
+        let content = content_of(record);
+        let origin = origin((id, partition.1, offset), record.timestamp, content);
+        let mut is_repeated =
+            self.window(cluster, (partition.clone(), true), offset)?.records.get(&offset) == Some(&(record.timestamp, content));
+        let later = &self.stored[self.stored.partition_point(|receipt| receipt.origin < origin)..];
+        for receipt in Vec::from_iter(later.iter().copied().take_while(|receipt| receipt.origin == origin)) {
+            // An open transaction may hide it from a reader of committed records.
+            let window = self.window(cluster, ((partition.0.clone(), receipt.index), false), receipt.offset)?;
+            is_repeated |=
+                receipt.offset < window.log_start || window.records.get(&receipt.offset).is_some_and(|at| at.1 == receipt.content);
         }
-        Ok(&self.window.2)
+        self.repeated += usize::from(is_repeated);
+        Ok((!is_repeated).then_some(origin))
     }
 
-    /// Comes for every record that is sent from now on.
-    pub(super) fn expect(&mut self, partition: &Partition, receipt: Option<Receipt>) {
+    fn window(&mut self, cluster: &mut Cluster, of: (Partition, bool), offset: i64) -> Result<&Window, ClientError> {
+        let window = self.windows.entry(of.clone()).or_default();
+        if !window.offsets.contains(&offset) {
+            *window = Window::read(cluster, &of, offset)?;
+        }
+        Ok(window)
+    }
+
+    /// Comes for every record that is sent from now on. A lost one has an origin.
+    pub(super) fn expect(&mut self, partition: &Partition, record: &NewRecord, origin: Option<Hash>) {
+        let receipt = origin.map(|origin| Receipt { origin, content: content_of(record), index: partition.1, offset: -1 });
         self.awaited.entry(partition.clone()).or_default().push_back(receipt);
     }
 
@@ -124,7 +188,10 @@ impl Receipts {
         let mut due = Vec::new();
         for batch in placed {
             let awaited = self.awaited.entry(batch.partition.clone()).or_default();
-            due.extend(awaited.drain(..awaited.len().min(batch.records as usize)).flatten());
+            let receipts = awaited.drain(..awaited.len().min(batch.records as usize));
+            // With acks=0 the offsets are unknown, and count as deleted ones.
+            let offsets = (batch.base_offset..).map(|offset| if batch.base_offset < 0 { -1 } else { offset });
+            due.extend(receipts.zip(offsets).filter_map(|(receipt, offset)| Some(Receipt { offset, ..receipt? }.encode())));
         }
         for some in due.chunks(AT_ONCE) {
             let record = NewRecord { value: Some(some.concat()), timestamp: crate::now_ms(), ..NewRecord::default() };
@@ -151,10 +218,15 @@ fn create(cluster: &mut Cluster, replicas: usize) -> Result<(), ClientError> {
 mod tests {
     use super::*;
 
-    /// Stored receipts must still match. The value is that of `printf 'id 1 2 3 -1: 1:v 1:h 0:' | sha256sum`.
+    /// Stored receipts must still match. The hashes were computed apart from this code, as `storage/FORMAT.md` says.
     #[test]
     fn a_receipt_has_the_documented_form() {
-        let own = receipt(("id", 1, 2, 3), [None, Some(b"v")], [("h", Some(&b""[..]))].into_iter());
-        assert_eq!(u64::from_be_bytes(own), 0x6f8b_f660_8c64_f82d);
+        let content = content([None, Some(b"v")], [("h", Some(&b""[..]))].into_iter());
+        let receipt = Receipt { origin: origin(("id", 1, 2), 3, content), content, index: 4, offset: 5 };
+        let stored =
+            [&0x6672_a5b5_f0b2_e95c_u64.to_be_bytes()[..], &0x6da6_eea1_c282_7455_u64.to_be_bytes(), &[0, 0, 0, 4], &5_u64.to_be_bytes()]
+                .concat();
+        assert_eq!((Receipt::take(&mut &stored[..]), Receipt::take(&mut &stored[1..])), (Some(receipt), None));
+        assert_eq!(receipt.encode(), stored);
     }
 }

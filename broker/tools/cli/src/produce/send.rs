@@ -2,9 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coreline_text::visible::harmless;
 use coreline_transfer::expiry::expired_before_ms;
+use coreline_transfer::migrate::standby::are_kin;
 use coreline_transfer::settings;
+use coreline_wire::TopicId;
+use coreline_wire::message::standby::is_fallback;
+use coreline_wire::record::Compression;
 use serde::{Serialize, Serializer};
 
 use super::placement::{Origin, Placement};
@@ -21,6 +27,11 @@ use crate::now_ms;
 use crate::remote::Session;
 use crate::template::read::Described;
 use crate::topic::show::count;
+
+/// A lost record of this size begins a batch, which may otherwise become too large for its topic.
+const LARGE_BYTES: usize = 256 << 10;
+/// About what a batch and a record add to key and value.
+const OVERHEAD_BYTES: usize = 80;
 
 /// Where records go.
 #[derive(Debug)]
@@ -94,7 +105,7 @@ pub(crate) struct Sender {
     /// By topic, from its first record with a given timestamp on: the timestamp below which its records had expired then.
     expiries: BTreeMap<String, Option<i64>>,
     /// The names of all topics by id, from the first record with an id on.
-    names: Option<BTreeMap<String, String>>,
+    names: Option<BTreeMap<TopicId, String>>,
     /// The ids of the topics that must not get lost records.
     left_out: BTreeSet<String>,
     /// By topic, the number of lost records that were left out because they have expired.
@@ -267,11 +278,24 @@ impl Sender {
                 show_time(record.timestamp)
             )));
         }
+        let fields = [&record.key, &record.value].into_iter().chain(record.headers.iter().map(|(_, value)| value));
+        let bytes: usize = fields.flatten().map(Vec::len).sum();
+        let is_large = is_lost && bytes > LARGE_BYTES;
+        if is_large {
+            self.flush(session)?;
+        }
         self.collected += 1;
         self.place = place;
         let partition = (topic, index);
-        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, receipt));
+        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, &record, receipt));
         let full = self.producer.push(&partition, &record);
+        if is_large && bytes + OVERHEAD_BYTES > batch_bytes_max(session, &partition.0) {
+            // The topic has taken it in a compressed batch. Every client reads gzip.
+            let usual = self.producer.compress_with((Compression::Gzip, None));
+            let flushed = self.flush(session);
+            self.producer.compress_with(usual);
+            return flushed;
+        }
         if full || self.collected >= self.target.records_per_flush { self.hand_over(session, Producer::send) } else { Ok(()) }
     }
 
@@ -304,10 +328,19 @@ impl Sender {
         }
         if self.names.is_none() {
             let all = session.cluster.retry(|cluster| cluster.metadata(crate::client::metadata::Topics::All))?.topics;
-            self.names =
-                Some(all.into_iter().map(|topic| (coreline_wire::TopicId(topic.id.into_bytes()).to_string(), topic.name)).collect());
+            self.names = Some(
+                all.into_iter()
+                    .filter(|topic| !is_fallback(&topic.name))
+                    .map(|topic| (TopicId(topic.id.into_bytes()), topic.name))
+                    .collect(),
+            );
         }
-        let why = match self.names.as_ref().and_then(|names| names.get(id)).cloned() {
+        let parsed = URL_SAFE_NO_PAD.decode(id).ok().and_then(|bytes| bytes.try_into().ok()).map(TopicId);
+        let found =
+            self.names.as_ref().zip(parsed).and_then(|(names, id)| {
+                names.get(&id).or_else(|| names.iter().find(|(other, _)| are_kin(**other, id)).map(|(_, name)| name))
+            });
+        let why = match found.cloned() {
             // A topic that has got records has passed this check.
             Some(name) if self.counts.contains_key(&name) || !is_compacted(session, &name) => return Ok(Some(name)),
             Some(name) => format!(
@@ -468,6 +501,12 @@ fn partition_count(session: &mut Session, topic: &str, target: &Target) -> Resul
 
 fn no_partition(topic: &str, index: i32, count: u32) -> Failure {
     Failure::Failed(format!("topic '{topic}' has no partition {index}, only 0 to {}", i64::from(count) - 1))
+}
+
+/// No limit if the user may not see the topic's settings.
+fn batch_bytes_max(session: &mut Session, topic: &str) -> usize {
+    let all = settings::read(&mut session.cluster, &[topic.to_owned()]).unwrap_or_default();
+    all.get(topic).and_then(|settings| settings.get("max.message.bytes")?.parse().ok()).unwrap_or(usize::MAX)
 }
 
 /// False also if the user may not see the topic's settings.

@@ -34,6 +34,8 @@ pub(super) struct Ours {
 
 /// A partition on the live site.
 pub(super) struct Live {
+    /// It differs from the old site's if the live site has opened a fallback.
+    pub(super) id: TopicId,
     pub(super) offsets: Range<i64>,
     pub(super) leader_epoch: i32,
     pub(super) is_compacted: bool,
@@ -65,7 +67,7 @@ pub(super) fn deleted(source: &mut Cluster, partition: &Partition, ours: &Ours, 
     if ours.offsets.start == 0 || !live.is_later_than(ours.leader_epoch) {
         return Ok(None);
     }
-    let fork = source.fork_of(TopicPartition { topic: ours.id, partition: partition.1 }).on_source()?;
+    let fork = source.fork_of(TopicPartition { topic: live.id, partition: partition.1 }).on_source()?;
     Ok(fork.map(|fork| fork.offset..ours.offsets.start).filter(|offsets| !offsets.is_empty()))
 }
 
@@ -90,7 +92,8 @@ pub(super) fn find(clusters: &mut Clusters, partition: &Partition, ours: Ours, l
         Some(live) => match common_end(clusters, partition, &ours, last_epoch, live)? {
             None if ours.start < live.offsets.start => {
                 // A fork says nothing about the epochs that the live site has written since.
-                let fork = clusters.source.fork_of(address).on_source()?.filter(|_| live.is_later_than(last_epoch));
+                let fork = clusters.source.fork_of(TopicPartition { topic: live.id, ..address }).on_source()?;
+                let fork = fork.filter(|_| live.is_later_than(last_epoch));
                 let end = fork.map_or(Ok(None), |fork| end_by_fork(&mut clusters.target, partition, fork, &ours)).on_target()?;
                 (end, fork.map_or(ours.end, |fork| fork.offset).min(live.offsets.start).min(ours.end))
             }

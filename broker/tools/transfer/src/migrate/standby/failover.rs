@@ -75,7 +75,7 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
         upkeep::keep_for_long(target, &[&copy]).on_target()?;
         target.deleted_topics(&UndeleteBesideConsumers(earlier, copy.name, true)).on_target()?;
     }
-    let (run, point) = (own.state.run, Point::read(target)?.unwrap_or_default());
+    let (run, point) = (own.state.run, point_in_force(target)?.unwrap_or_default());
     fallback::reinstate(target, run, &point)?.iter().for_each(|name| note!("warning: {}", harmless(&falling_back(name))));
     let plan = Plan::make(target, &own)?;
     plan.lines(memo).iter().for_each(|line| note!("{}", harmless(line)));
@@ -117,6 +117,12 @@ fn execute(args: &Options, target: &mut Cluster, memo: &Memo) -> Outcome<Report>
     Ok(Report { status: "promoted", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps: steps.collect() })
 }
 
+/// The point of a rejoin does not count while a topic is only locked, because nothing has been cut until then.
+fn point_in_force(target: &mut Cluster) -> Outcome<Option<Point>> {
+    let is_uncut = site::copies(target).on_target()?.iter().any(is_only_locked);
+    Ok(Point::read(target)?.filter(|point| point.time_ms > 0 || !is_uncut))
+}
+
 /// The copies that have taken the name of another topic since the recovery point, as after a shrink, each with that topic. They may have
 /// only their first records.
 fn replaced(target: &mut Cluster) -> Outcome<Vec<(ClosedTopic, TopicId)>> {
@@ -133,7 +139,7 @@ fn going_back(copy: &ClosedTopic) -> String {
 }
 
 fn falling_back(name: &str) -> String {
-    format!("topic '{name}' was being copied anew; its earlier records take the place of the unfinished copy, under a new topic id")
+    format!("topic '{name}' was being copied anew; it opens with its earlier records, and with a new topic id")
 }
 
 /// Comes before the standby writes anything of its own.
@@ -196,9 +202,7 @@ impl Plan {
         let copies = site::copies(target).on_target()?;
         let logs = site::logs(target, own.state.run, &copies).on_target()?;
         site::logs(target, own.state.run, std::slice::from_ref(own)).on_target()?;
-        let mut point = Point::read(target)?;
-        // A rejoin cuts nothing while a topic is only locked.
-        let is_uncut = point.take_if(|point| point.time_ms == 0 && copies.iter().any(is_only_locked)).is_some();
+        let mut point = point_in_force(target)?;
         let fallbacks = point.as_ref().map_or(Ok(Vec::new()), |point| fallback::names(target, point))?;
         let ids = BTreeMap::from_iter(copies.iter().map(|copy| (copy.name.as_str(), copy.id)));
         point.iter_mut().for_each(|point| point.keep_only(|name| ids.get(name).copied()));
@@ -213,7 +217,7 @@ impl Plan {
                 cutbacks.extend(first_commit(target, copy, index, log, whole_to)?);
             }
         }
-        if point.is_none() && !is_uncut && copies.iter().any(is_copied) {
+        if point.is_none() && copies.iter().any(is_copied) && !copies.iter().any(is_only_locked) {
             warnings.push("the first copy has not ended, so records are missing, and transactions may be here in part".to_owned());
         }
         short.dedup();

@@ -6,9 +6,9 @@
 use coreline_client::Cluster;
 use coreline_reports::now_ms;
 use coreline_text::visible::harmless;
-use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 use coreline_wire::message::standby::{Request, TOPIC, is_fallback};
+use coreline_wire::{TopicId, TopicPartition};
 
 use super::cutback::Reader;
 use super::point::Point;
@@ -21,7 +21,16 @@ use crate::{settings, topics};
 /// An append ends with the batch that takes it beyond this size.
 const APPEND_BYTES: usize = 4 << 20;
 
-/// Copies a topic up to these ends, and stores the point with the fallback in its place. It does nothing unless the point has this copy.
+/// A fallback's id begins as that of its topic does. So the other site and its lost records find the topic after a promotion.
+const KIN_BYTES: usize = 12;
+
+/// Whether two topics are the same, or one descends from the other through fallbacks.
+pub fn are_kin(one: TopicId, other: TopicId) -> bool {
+    one.0[..KIN_BYTES] == other.0[..KIN_BYTES]
+}
+
+/// Copies a topic up to these ends, and puts the fallback in its place in the point, which the caller stores. It does nothing unless the
+/// point has this copy.
 pub(super) fn make(
     standby: &mut Cluster,
     own: &ClosedTopic,
@@ -32,26 +41,22 @@ pub(super) fn make(
     let Some((_, whole_to)) = point.ends.get(&copy.name).filter(|(id, _)| *id == copy.id) else { return Ok(()) };
     note!("keeping the records of topic '{}' until its new copy is whole", harmless(&copy.name));
     let (run, name) = (own.state.run, format!("{TOPIC}-{}", copy.id));
-    // A write of the point that has failed may have arrived all the same.
-    let stored = Point::read(standby)?.unwrap_or_default();
     if let Some(earlier) = all(standby)?.into_iter().find(|earlier| earlier.name == name) {
-        if stored.has(&copy.name, earlier.id) {
-            *point = stored;
-            return Ok(());
-        }
         standby.import_control(&Control::Cancel { run, topics: vec![earlier.id] }).on_target()?;
     }
     let names = std::slice::from_ref(&copy.name);
     let replicas = standby.topics(names, false).on_target()?.iter().flat_map(|topic| &topic.partitions).map(|p| p.replicas.len()).max();
+    let mut id = copy.id;
+    id.0[KIN_BYTES..].copy_from_slice(&(now_ms() as u32).to_be_bytes());
     let topic = NewTopic {
         name,
-        id: None,
+        id: Some(id),
         leader_epochs: copy.leaders.iter().map(|(_, epoch)| *epoch).collect(),
         replicas: replicas.map_or(-1, |replicas| replicas as i16),
         settings: settings::read(standby, names).on_target()?.into_values().flat_map(|settings| settings.topic).collect(),
     };
     let begin = Begin { run: Some(run), source: own.state.source.clone(), producers, topics: vec![topic], validate_only: false };
-    let id = plan::begin(standby, begin)?.topics.first().ok_or_else(|| Trouble::failed("target: its answer lacks the new topic"))?.id;
+    plan::begin(standby, begin)?;
     standby.import_control(&Control::Note { run, notes: vec![(id, copy.state.note.clone())] }).on_target()?;
     // A tiered topic may be larger than the disks.
     let offsets = vec![(id, Vec::from_iter((0..).zip(whole_to.iter().copied())))];
@@ -61,9 +66,8 @@ pub(super) fn make(
         let part = Part { partition: TopicPartition { topic: id, partition: index }, expected_end: Some(0), ..Part::default() };
         fill(standby, &mut importer, part, &(copy.name.clone(), index), log.start..*end)?;
     }
-    let mut next = point.clone();
-    next.ends.insert(copy.name.clone(), (id, whole_to.clone()));
-    next.write(standby, own).map(|()| *point = next)
+    point.ends.insert(copy.name.clone(), (id, whole_to.clone()));
+    Ok(())
 }
 
 /// Appends these offsets of a partition to the empty log that `part` names.

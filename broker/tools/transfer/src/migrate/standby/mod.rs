@@ -33,6 +33,7 @@ use coreline_reports::failure::Failure;
 use coreline_reports::{interrupt, now_ms};
 use serde::{Deserialize, Serialize};
 
+pub use self::fallback::are_kin;
 pub use self::follow::follow;
 use super::memo::Memo;
 use super::trouble::{OnSide, Outcome};

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
-use coreline_client::{Settings, named};
+use coreline_client::{ClientError, Cluster, Settings, named};
 use coreline_reports::now_ms;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
@@ -18,7 +18,7 @@ use coreline_wire::message::standby::{Claim, TailKind};
 use super::cutback::{self, Cutback};
 use super::divergence::{self, Live, Ours};
 use super::point::Point;
-use super::{Options, Report, Step, failover, fallback, site, switch, upkeep};
+use super::{Options, Report, Step, are_kin, failover, fallback, site, switch, upkeep};
 use crate::groups::Groups;
 use crate::migrate::memo::Memo;
 use crate::migrate::plan;
@@ -29,6 +29,8 @@ use crate::planted::Fault;
 use crate::topics::{self, id_of, offsets, partitions};
 use crate::{groups, settings, some_of};
 
+/// Asks ListOffsets for the last offset in tiered storage (KIP-1005).
+const LATEST_TIERED: i64 = -5;
 /// Most partitions that a warning names.
 const NAMED_MAX: usize = 10;
 
@@ -122,6 +124,13 @@ fn cut_back(
     let earlier = Point::read(target)?;
     let fallbacks = earlier.as_ref().map_or(Ok(Vec::new()), |earlier| fallback::names(target, earlier))?;
     let mut point = plan.point(&copies, groups::stored(target, |topic| plan.common.contains_key(topic)).on_target()?, earlier, &fallbacks);
+    let make_fallback = |target: &mut Cluster, point: &mut Point, copy: &ClosedTopic| {
+        let is_wanted = !args.without_fallback && survey.source.topic(&copy.name).is_some_and(|theirs| are_kin(id_of(theirs), copy.id));
+        let ends = plan.common.get(&copy.name).filter(|_| is_wanted);
+        ends.map_or(Ok(()), |(_, ends)| fallback::make(target, own, point, (copy, ends), producers))
+    };
+    // This can take hours, so it comes while the cluster is still as it was.
+    copies.iter().filter(|copy| plan.anew.contains(&copy.name)).try_for_each(|copy| make_fallback(target, &mut point, copy))?;
     point.write(target, own)?;
     Fault::RejoinEndsLocked.exit_if_planted();
     site::note(target, run, &mut copies, |copy| {
@@ -139,10 +148,8 @@ fn cut_back(
                 continued.push(copy);
                 continue;
             }
-            note!("topic '{}' is copied anew, because its tier has records that the live site lacks", harmless(&copy.name));
-        }
-        if !args.without_fallback && survey.source.topic(&copy.name).is_some_and(|theirs| id_of(theirs) == copy.id) {
-            fallback::make(target, own, &mut point, (&copy, &plan.common[&copy.name].1), producers)?;
+            note!("topic '{}' is copied anew, because its tier has just got records that the live site lacks", harmless(&copy.name));
+            make_fallback(target, &mut point, &copy).and_then(|()| point.write(target, own))?;
         }
         target.import_control(&Control::Cancel { run, topics: vec![copy.id] }).on_target()?;
         Fault::EndsBeforeCopyingAnew.exit_if_planted();
@@ -166,6 +173,12 @@ fn as_import(topic: &ClosedTopic, survey: &Survey) -> NewTopic {
     NewTopic { name: topic.name.clone(), id: Some(topic.id), leader_epochs, ..NewTopic::default() }
 }
 
+/// Whether the tier has records that are to be cut, which it cannot give up.
+fn is_in_tier(standby: &mut Cluster, cutbacks: &[Cutback]) -> Result<bool, ClientError> {
+    let last = standby.offsets_at(&Vec::from_iter(cutbacks.iter().map(|one| one.partition.clone())), LATEST_TIERED, false)?;
+    Ok(cutbacks.iter().any(|one| last.get(&one.partition).is_some_and(|last| last.offset >= one.cut.offset)))
+}
+
 /// Brings back the source's topics that are deleted here, where their names are free. True if there were any.
 fn undelete(clusters: &mut Clusters) -> Outcome<bool> {
     let survey = clusters.survey()?;
@@ -179,9 +192,8 @@ impl Plan {
         let copies = site::copies(&mut clusters.target).on_target()?;
         let copied = BTreeSet::from_iter(copies.iter().filter(|copy| failover::is_copied(copy)).map(|copy| copy.id));
         let ours = Vec::from_iter(survey.target.topics.iter().filter(|topic| !topic.internal).cloned());
-        let by_id = BTreeMap::from_iter(survey.source.topics.iter().map(|topic| (topic.id, topic)));
         // Under another name, the records are the same, and yet the copy has to be made anew.
-        let live = |topic: &Topic| by_id.get(&topic.id).copied().filter(|theirs| theirs.name == topic.name);
+        let live = |topic: &Topic| survey.source.topic(&topic.name).filter(|theirs| are_kin(id_of(theirs), id_of(topic)));
         let theirs = Vec::from_iter(ours.iter().filter_map(live).cloned());
         let range = |cluster: &mut _, topics: &[Topic]| {
             let all = partitions(topics);
@@ -195,13 +207,19 @@ impl Plan {
             (settings::read(&mut clusters.target, &names).on_target()?, settings::read(&mut clusters.source, &names).on_source()?);
         let mut plan = Plan::default();
         for topic in &ours {
-            let (mut ends, mut can_go_on, cut_before) = (Vec::new(), live(topic).is_some(), plan.cutbacks.len());
+            let live_id = live(topic).map(id_of);
+            let (mut ends, mut can_go_on, cut_before) = (Vec::new(), live_id == Some(id_of(topic)), plan.cutbacks.len());
             for partition in topics::partitions(std::slice::from_ref(topic)) {
                 clusters.go_on()?;
                 let ours = our_offsets[&partition].clone();
                 let live = live(topic).and_then(|theirs| theirs.partitions.get(partition.1 as usize));
                 let is_compacted = their_settings.get(&topic.name).is_some_and(settings::Settings::is_compacted);
-                let live = live.map(|p| Live { offsets: their_offsets[&partition].clone(), leader_epoch: p.leader_epoch, is_compacted });
+                let live = live.zip(live_id).map(|(p, id)| Live {
+                    id,
+                    offsets: their_offsets[&partition].clone(),
+                    leader_epoch: p.leader_epoch,
+                    is_compacted,
+                });
                 // Records that were deleted only here would be missing after the next promotion.
                 let lacking =
                     live.as_ref().map(|live| live.offsets.start..ours.start.min(live.offsets.end)).filter(|range| !range.is_empty());
@@ -226,6 +244,8 @@ impl Plan {
             if plan.cutbacks.len() > cut_before && our_settings.get(&topic.name).is_some_and(settings::Settings::is_compacted) {
                 plan.doubted.insert(topic.name.clone());
             }
+            let is_tiered = our_settings.get(&topic.name).is_some_and(settings::Settings::is_tiered);
+            can_go_on &= !(is_tiered && is_in_tier(&mut clusters.target, &plan.cutbacks[cut_before..]).on_target()?);
             plan.common.insert(topic.name.clone(), (id_of(topic), ends));
             match (can_go_on, survey.source.topic(&topic.name)) {
                 (true, _) => _ = plan.continued.insert(topic.name.clone()),

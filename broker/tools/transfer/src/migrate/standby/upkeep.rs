@@ -290,13 +290,16 @@ impl Migration<'_> {
     /// Comes before a copy is made anew. The other topics are copied meanwhile.
     pub(in crate::migrate) fn make_fallback(&mut self, name: &str) -> Outcome<()> {
         let Migration { clusters: Clusters { target, .. }, standby: Some(upkeep), .. } = self else { return Ok(()) };
-        let Upkeep { own, stored: Some(point), pending, without_fallback: false, .. } = upkeep else { return Ok(()) };
+        let Upkeep { own, stored, pending, without_fallback: false, .. } = upkeep else { return Ok(()) };
+        // A write that has failed may have arrived all the same.
+        let Some(mut point) = Point::read(target)? else { return Ok(()) };
         let copies = Vec::from_iter(site::copies(target).on_target()?.into_iter().filter(|copy| copy.name == name));
         let ends = Vec::from_iter(site::logs(target, self.run, &copies).on_target()?.concat().iter().map(|log| log.end));
         // The source may have compacted its records since, so the new copy can reach it without them.
         *pending = None;
         self.meter.end();
-        copies.iter().try_for_each(|copy| fallback::make(target, own, point, (copy, &ends), self.producers))
+        copies.iter().try_for_each(|copy| fallback::make(target, own, &mut point, (copy, &ends), self.producers))?;
+        point.write(target, own).map(|()| *stored = Some(point))
     }
 
     /// Lets the standby compact and upload what no promotion will cut. Before the first point, a promotion cuts nothing.
