@@ -287,7 +287,7 @@ fn deleted_and_expired_records_are_named_and_not_handed_back() {
     drop(follow);
     west.fail_over().ok();
     east.ok("produce old -v expired --timestamp -2h");
-    east.ok("produce old -p 4 -v young");
+    east.ok("produce old -p 4 -k key -v young");
     east.feed("produce trimmed -p 4 -z zstd", "a\nb\nc\n").ok();
     east.ok("topic trim trimmed -p 4 -o 2");
     west.ok("topic alter old --set retention.ms=1h --execute");

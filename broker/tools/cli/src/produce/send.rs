@@ -106,8 +106,8 @@ pub(crate) struct Sender {
     expiries: BTreeMap<String, Option<i64>>,
     /// The names of all topics by id, from the first record with an id on.
     names: Option<BTreeMap<TopicId, String>>,
-    /// The ids of the topics that must not get lost records.
-    left_out: BTreeSet<String>,
+    /// By the id in lost records, the topic that gets them, if one may.
+    homes: BTreeMap<String, Option<String>>,
     /// By topic, the number of lost records that were left out because they have expired.
     expired: BTreeMap<String, usize>,
     /// From the first lost record on.
@@ -154,7 +154,7 @@ impl Sender {
             placements: BTreeMap::new(),
             expiries: BTreeMap::new(),
             names: None,
-            left_out: BTreeSet::new(),
+            homes: BTreeMap::new(),
             expired: BTreeMap::new(),
             receipts: None,
             time_notes: BTreeSet::new(),
@@ -256,8 +256,8 @@ impl Sender {
                 *self.counts.entry(topic.clone()).or_insert(count)
             }
         };
-        let is_keyless = is_lost && record.key.is_none() && target.spread.is_none();
-        let index = match partition.or(origin.partition.filter(|index| is_keyless && (*index as u32) < count)) {
+        let keeps_partition = is_lost && target.spread.is_none();
+        let index = match partition.or(origin.partition.filter(|index| keeps_partition && (*index as u32) < count)) {
             None => match record.key.as_deref().filter(|key| target.spread.is_none() && count > 1 && !key.is_empty()) {
                 Some(key) => self.place_key(session, &topic, count, key, origin),
                 None => self.partitioner.choose(record.key.as_deref(), count),
@@ -323,8 +323,8 @@ impl Sender {
 
     /// The present name of a topic that was once named `former`. `None` if its records are left out.
     fn name_of(&mut self, session: &mut Session, id: &str, former: &str) -> Result<Option<String>, Failure> {
-        if self.left_out.contains(id) {
-            return Ok(None);
+        if let Some(home) = self.homes.get(id) {
+            return Ok(home.clone());
         }
         if self.names.is_none() {
             let all = session.cluster.retry(|cluster| cluster.metadata(crate::client::metadata::Topics::All))?.topics;
@@ -341,8 +341,7 @@ impl Sender {
                 names.get(&id).or_else(|| names.iter().find(|(other, _)| are_kin(**other, id)).map(|(_, name)| name))
             });
         let why = match found.cloned() {
-            // A topic that has got records has passed this check.
-            Some(name) if self.counts.contains_key(&name) || !is_compacted(session, &name) => return Ok(Some(name)),
+            Some(name) if !is_compacted(session, &name) => return Ok(self.homes.entry(id.to_owned()).or_insert(Some(name)).clone()),
             Some(name) => format!(
                 "topic '{name}' is compacted, so its lost records would replace newer values and deletions of their keys; read them with \
                  `coreline log lost DIR --topic {name}`, and pipe those that still count into `coreline produce {name} -f json`"
@@ -353,7 +352,7 @@ impl Sender {
             ),
         };
         note!("left out: {}", harmless(&why));
-        self.left_out.insert(id.to_owned());
+        self.homes.insert(id.to_owned(), None);
         Ok(None)
     }
 
@@ -442,9 +441,8 @@ impl Sender {
                 harmless(topic)
             );
         }
-        if !self.left_out.is_empty() || !self.expired.is_empty() {
-            let (topics, sent) =
-                (count(self.left_out.len() + self.expired.len(), "topic"), count(self.sent.records as usize, "other record"));
+        if let topics @ 1.. = self.homes.values().filter(|home| home.is_none()).count() + self.expired.len() {
+            let (topics, sent) = (count(topics, "topic"), count(self.sent.records as usize, "other record"));
             return Err(Failure::Failed(format!("records of {topics} were left out; {sent} sent")));
         }
         printed
