@@ -155,6 +155,9 @@ fn cut_back(
         Fault::EndsBeforeCopyingAnew.exit_if_planted();
     }
     site::note(target, run, &mut continued, site::as_copy)?;
+    // Otherwise the standby would take a removed topic for one that a promotion brings back.
+    point.ends.retain(|name, (id, _)| survey.source.topic(name).is_some_and(|theirs| are_kin(id_of(theirs), *id)));
+    point.write(target, own)?;
     // Such a topic may have got its name back only now.
     if undelete(clusters)? {
         let (mut rest, more) = cut_back(args, clusters, own, lines)?;
