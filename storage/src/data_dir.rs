@@ -23,8 +23,6 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coreline_wire::ids::{TopicId, TopicPartition};
 use nix::fcntl::{Flock, FlockArg};
 
@@ -181,14 +179,9 @@ impl DataDir {
     /// The partition that a directory name below `topics` stands for; `None` for any other name.
     pub fn parse_partition(name: &str) -> Option<TopicPartition> {
         let (id, number) = (name.get(..TOPIC_ID_CHARS)?, name.get(TOPIC_ID_CHARS..)?.strip_prefix('-')?);
-        let tp = TopicPartition { topic: DataDir::parse_topic(id)?, partition: number.parse().ok().filter(|n| *n >= 0)? };
+        let tp = TopicPartition { topic: TopicId::parse(id)?, partition: number.parse().ok().filter(|n| *n >= 0)? };
         // Only the one way to write it counts: no leading zeros, no stray bits.
         (tp.to_string() == name).then_some(tp)
-    }
-
-    /// A topic id as it is written in the name of a partition's folder.
-    pub fn parse_topic(text: &str) -> Option<TopicId> {
-        URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok().map(TopicId)
     }
 
     /// Takes the directory for this process, creating it when missing. Blocking: call it before the executors start, and keep the lock

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 
+use base64::Engine;
 use base64::display::Base64Display;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
@@ -200,6 +201,11 @@ impl TopicId {
     /// True for the id that stands for "no id".
     pub fn is_zero(&self) -> bool {
         self.0 == [0; 16]
+    }
+
+    /// Reads the 22 characters as which it is displayed.
+    pub fn parse(text: &str) -> Option<TopicId> {
+        URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok().map(TopicId)
     }
 }
 

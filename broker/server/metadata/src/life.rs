@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_storage::data_dir::DataDir;
 use coreline_wire::ids::TopicId;
 
 use crate::record::MetadataRecord;
@@ -37,7 +36,7 @@ impl MetadataImage {
     pub fn noted_lives(&self) -> BTreeMap<TopicId, u64> {
         let notes = self.configs().filter(|(resource, _)| resource.is_life());
         notes
-            .filter_map(|(resource, note)| Some((DataDir::parse_topic(&resource.name[NAME_PREFIX.len()..])?, note.get(KEY)?.parse().ok()?)))
+            .filter_map(|(resource, note)| Some((TopicId::parse(&resource.name[NAME_PREFIX.len()..])?, note.get(KEY)?.parse().ok()?)))
             .collect()
     }
 }

@@ -3,9 +3,8 @@
 //! Like the layout, they hold for one run of the node. Every change comes with a new leader epoch of its partition, so that no two shards
 //! act in one epoch, and so that followers look for their leader's shard again. Needs `shard.version` 1.
 
-use coreline_storage::data_dir::DataDir;
 use coreline_wire::TopicPartition;
-use coreline_wire::ids::BrokerId;
+use coreline_wire::ids::{BrokerId, TopicId};
 
 use crate::placement::{ShardId, run};
 use crate::{ConfigResource, MetadataImage, feature};
@@ -67,7 +66,7 @@ impl MetadataImage {
     pub fn moved_shards(&self, id: BrokerId) -> MovedShards {
         let parse = |entry: &str| {
             let ((topic, partition), shard) = entry.split_once('=').and_then(|(key, shard)| key.split_once(':').zip(Some(shard)))?;
-            Some((TopicPartition { topic: DataDir::parse_topic(topic)?, partition: partition.parse().ok()? }, ShardId(shard.parse().ok()?)))
+            Some((TopicPartition { topic: TopicId::parse(topic)?, partition: partition.parse().ok()? }, ShardId(shard.parse().ok()?)))
         };
         let mut moved = MovedShards::default();
         for (partition, shard) in self.moved_entries(id).into_iter().flat_map(|text| text.split(',')).filter_map(parse) {

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use coreline_storage::data_dir::DataDir;
 use coreline_wire::ids::{PartitionIndex, TopicId};
 
 use crate::record::MetadataRecord;
@@ -63,7 +62,7 @@ impl MetadataImage {
     /// All notes, also those of deleted topics.
     pub fn placement_notes(&self) -> impl Iterator<Item = (TopicId, &str)> {
         let of_topics = self.configs().filter(|(resource, _)| resource.kind == ConfigResourceKind::Topic);
-        of_topics.filter_map(|(resource, note)| Some((DataDir::parse_topic(resource.name.strip_prefix(NAME_PREFIX)?)?, &**note.get(KEY)?)))
+        of_topics.filter_map(|(resource, note)| Some((TopicId::parse(resource.name.strip_prefix(NAME_PREFIX)?)?, &**note.get(KEY)?)))
     }
 }
 

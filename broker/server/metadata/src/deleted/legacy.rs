@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use coreline_storage::data_dir::DataDir;
 use coreline_wire::ids::TopicId;
 
 use super::record::set_note;
@@ -27,7 +26,7 @@ pub fn is_note(kind: ConfigResourceKind, resource: &str) -> bool {
 /// Takes a setting of that resource into the image. `None` if it is malformed.
 pub(crate) fn read_note(image: &mut MetadataImage, hidden_name: &str, value: Option<&str>) -> Option<()> {
     let (name, id) = hidden_name.strip_suffix(')')?.split_once(INFIX)?;
-    let id = DataDir::parse_topic(id)?;
+    let id = TopicId::parse(id)?;
     let parse = |value: &str| {
         let (position, deleted_at_ms) = value.split_once(' ')?;
         let position = position.parse().ok()?;
