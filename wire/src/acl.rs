@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use flaws::{Reach, has_stray_edge, user_flaw};
 pub use groups::{GROUP_PREFIX, POSSIBLE_MARK, are_groups_unknown, certain_groups, names_group};
 pub use hosts::hosts_of;
-pub use index::{AclIndex, Asker, Defaults, Member, Verdict};
+pub use index::{AclIndex, Asker, Defaults, Member, Verdict, needs_administrator};
 pub use renaming::Cover;
 
 /// The name of the one resource of the type cluster.

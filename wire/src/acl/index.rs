@@ -9,7 +9,8 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 
 use super::tree::Tree;
-use super::{Acl, AclFilter, GROUP_PREFIX, Operation, PatternType, Permission, ResourceType, WILDCARD, names_group};
+use super::{Acl, AclFilter, CLUSTER_NAME, GROUP_PREFIX, Operation, PatternType, Permission, ResourceType, WILDCARD, names_group};
+use crate::message::standby;
 
 /// See the module documentation. Clones share the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +65,13 @@ pub enum Verdict<'a> {
     Unprotected,
     /// Denied, because no rule allows it.
     NoRule,
+}
+
+/// Whether Alter on the cluster is needed too. A standby's own topic names all topics and groups, and a fallback escapes the ACLs of its
+/// records. So a right on every topic is not enough.
+pub fn needs_administrator(operation: Operation, resource: ResourceType, name: &str) -> bool {
+    let is_of_records = matches!(operation, Operation::Read | Operation::Write);
+    resource == ResourceType::Topic && (standby::is_fallback(name) || is_of_records && name == standby::TOPIC)
 }
 
 impl Verdict<'_> {
@@ -190,6 +198,10 @@ impl AclIndex {
                     Permission::Allow => {}
                 }
             }
+        }
+        if verdict.allows() && needs_administrator(operation, resource, name) {
+            let on_cluster = self.decide_for(defaults, member, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
+            return if on_cluster.allows() { verdict } else { on_cluster };
         }
         verdict
     }

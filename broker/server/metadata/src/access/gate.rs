@@ -11,7 +11,6 @@ use std::sync::Arc;
 use coreline_wire::acl::{CLUSTER_NAME, Operation, ResourceType, Verdict, WILDCARD};
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::message::standby;
 
 use super::authorizer::{Authorizer, Caller, Sight};
 use super::rules::{Row, row};
@@ -181,10 +180,7 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// error is that of an unknown id.
     pub fn topic_refusal(&self, name: &str, by_id: bool) -> Option<ErrorCode> {
         let hidden = || by_id && !self.sees(ResourceType::Topic, name);
-        // A standby's own topic names all topics and groups, and a fallback escapes the ACLs of its records. So a right on every topic is
-        // not enough.
-        let is_allowed = self.topic(name) && (name != standby::TOPIC && !standby::is_fallback(name) || self.alters_cluster());
-        (!is_allowed).then(|| if hidden() { ErrorCode::UnknownTopicId } else { ErrorCode::TopicAuthorizationFailed })
+        (!self.topic(name)).then(|| if hidden() { ErrorCode::UnknownTopicId } else { ErrorCode::TopicAuthorizationFailed })
     }
 
     /// Whether the client may know that a resource exists. Nothing is logged.

@@ -8,6 +8,7 @@ use clap::{Subcommand, ValueEnum};
 pub(crate) use coreline_reports::rights;
 use coreline_wire::acl::{
     Acl, AclIndex, CLUSTER_NAME, EVERYBODY, GROUP_PREFIX, Operation, Permission, ResourceType, Verdict, WILDCARD, admin_acls,
+    needs_administrator,
 };
 use serde::Serialize;
 
@@ -323,6 +324,7 @@ fn check(
         Verdict::SuperUser => format!("{user} is in super.users"),
         Verdict::Rule(acl) => format!("the ACL \"{acl}\""),
         Verdict::Unprotected => "no ACL covers it, and allow.everyone.if.no.acl.found is true".to_owned(),
+        Verdict::NoRule if needs_administrator(asked.0, asked.1, asked.2) => "it needs an ACL, and Alter on the cluster".to_owned(),
         Verdict::NoRule => "no ACL allows it".to_owned(),
     };
     let allowed = is_off || verdict.allows();
