@@ -11,6 +11,8 @@ use crate::notes::{are_kept, note};
 
 /// The rate is that of so many seconds.
 const WINDOW_SECONDS: usize = 20;
+/// A copy begins slowly, so a rate of less time gives no estimate.
+const MEASURED_MIN: Duration = Duration::from_secs(3);
 /// Time between two lines in a log.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -43,7 +45,7 @@ impl Meter {
         }
         let (since, before) = self.samples[0];
         if now - since >= Duration::from_millis(500) {
-            self.say(&sentence(self.verb, done, total, done.saturating_sub(before) as f64 / (now - since).as_secs_f64()));
+            self.say(&sentence(self.verb, done, total, (done.saturating_sub(before), now - since)));
         }
     }
 
@@ -102,10 +104,10 @@ impl Drop for Progress {
     }
 }
 
-fn sentence(verb: &str, done: u64, total: u64, rate: f64) -> String {
-    let total = total.max(done);
+fn sentence(verb: &str, done: u64, total: u64, (bytes, measured): (u64, Duration)) -> String {
+    let (total, rate) = (total.max(done), bytes as f64 / measured.as_secs_f64());
     let left = match ((total - done) as f64 / rate).ceil() as u64 {
-        _ if rate < 1.0 => "unknown time".to_owned(),
+        _ if rate < 1.0 || measured < MEASURED_MIN => "unknown time".to_owned(),
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),
         seconds => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
@@ -121,7 +123,9 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_from_the_rate() {
-        assert_eq!(sentence("copied", 1 << 30, 4 << 30, 1048576.0), "copied 1.0 GiB of 4.0 GiB (25%), 1.0 MiB/s, 51 min left");
-        assert_eq!(sentence("read", 9, 5, 0.0), "read 9 B of 9 B (100%), 0 B/s, unknown time left");
+        let after = |seconds| sentence("copied", 1 << 30, 4 << 30, (seconds << 20, Duration::from_secs(seconds)));
+        assert_eq!(after(5), "copied 1.0 GiB of 4.0 GiB (25%), 1.0 MiB/s, 51 min left");
+        assert_eq!(after(1), "copied 1.0 GiB of 4.0 GiB (25%), 1.0 MiB/s, unknown time left");
+        assert_eq!(sentence("read", 9, 5, (0, MEASURED_MIN)), "read 9 B of 9 B (100%), 0 B/s, unknown time left");
     }
 }
