@@ -114,6 +114,11 @@ impl Producer {
         (std::mem::replace(&mut self.producing.codec, codec), std::mem::replace(&mut self.producing.level, level))
     }
 
+    /// The producer id that the next batch of this partition gets, if it gets one.
+    pub fn id_in(&self, partition: &Partition) -> Option<i64> {
+        self.sequences.get(partition).map(|sequence| sequence.identity).or(self.identity).map(|(id, _)| id)
+    }
+
     /// Adds a record; true if the partition's batch, or all batches together, are large enough to send.
     pub fn push(&mut self, partition: &Partition, record: &NewRecord) -> bool {
         let pending = match self.pending.get_mut(partition) {

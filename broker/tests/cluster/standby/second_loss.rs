@@ -12,8 +12,12 @@ const FALLBACK: &str = "__coreline-standby-";
 impl Site {
     /// Runs a command that a planted fault ends.
     fn run_until(&self, fault: &str, line: &str) {
+        self.feed_until(fault, line, "");
+    }
+
+    fn feed_until(&self, fault: &str, line: &str, input: &str) {
         let mut command = cli::command(CORELINE, self.address(), &Vec::from_iter(line.split_whitespace()));
-        cli::feed(command.env("CORELINE_PLANTED_FAULT", fault), b"").fails(1, "a planted fault");
+        cli::feed(command.env("CORELINE_PLANTED_FAULT", fault), input.as_bytes()).fails(1, "a planted fault");
     }
 
     fn has_fallback(&self) -> bool {
@@ -22,8 +26,8 @@ impl Site {
 }
 
 /// The old site and the live one. Topic `trimmed` has to be copied anew, and two transactions have ended only on the old site.
-fn parted_sites() -> (Site, Site) {
-    let (east, west) = (Site::start(1), Site::start(1));
+fn parted_sites(old_nodes: usize) -> (Site, Site) {
+    let (east, west) = (Site::start(old_nodes), Site::start(1));
     east.ok("topic create trimmed other");
     east.ok("produce trimmed -v deleted");
     let mut application = east.transactor("application", false);
@@ -34,6 +38,7 @@ fn parted_sites() -> (Site, Site) {
     application.end(true).unwrap();
     write(&mut application, "across");
     east.ok("offsets commit g trimmed:0=2");
+    east.ok("group reset queue --share --topic trimmed:0 --to 2 --execute");
     let follow = west.follow(&east, "");
     west.catch_up();
     drop(follow);
@@ -49,7 +54,7 @@ fn parted_sites() -> (Site, Site) {
 #[test]
 fn a_site_whose_rejoin_has_ended_at_any_step_is_promoted_with_whole_transactions_and_each_record_once() {
     for (fault, is_cut) in [("RejoinEndsLocked", false), ("RejoinEndsUncut", true), ("EndsBeforeCopyingAnew", true)] {
-        let (east, west) = parted_sites();
+        let (east, west) = parted_sites(1);
         east.run_until(fault, &format!("standby rejoin --execute --from {}", west.address()));
         east.fail_over().ok();
         assert!(!east.has_fallback(), "{fault}");
@@ -67,8 +72,41 @@ fn a_site_whose_rejoin_has_ended_at_any_step_is_promoted_with_whole_transactions
 }
 
 #[test]
+fn an_opened_fallback_keeps_its_queue_and_outlives_one_of_three_nodes() {
+    let (mut east, west) = parted_sites(3);
+    east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --from {}", west.address()));
+    east.fail_over().ok();
+    east.ok("produce trimmed -v last");
+    let leader = east.cluster.leader("trimmed", 0);
+    east.cluster.kill(&[leader]);
+    east.says("consume trimmed -e", "common\nlast\n");
+    assert_eq!(east.ok("consume trimmed --share -g queue -n 1"), "last\n");
+}
+
+#[test]
+fn a_right_on_every_topic_does_not_show_a_fallback() {
+    let (east, west) = parted_sites(1);
+    east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --from {}", west.address()));
+    let listed = east.ok("topic list --internal");
+    let fallback = listed.split_whitespace().find(|word| word.starts_with(FALLBACK)).unwrap();
+    for line in ["acl mode report", "acl add ANONYMOUS --allow all --topic *", "acl add root --admin"] {
+        east.ok(line);
+    }
+    east.ok(&format!("acl check root read topic {fallback}"));
+    for topic in [fallback, "__coreline-standby"] {
+        east.says(&format!("acl check ANONYMOUS read topic {topic}"), "denied: it needs an ACL, and Alter on the cluster");
+    }
+    east.ok("acl mode on --force");
+    wait_until("the fallback to be hidden", || !east.has_fallback());
+    assert!(east.ok("consume other -e").starts_with("common"));
+    for topic in [fallback, "__coreline-standby"] {
+        east.feed(&format!("consume {topic} -e"), "").fails(1, "TOPIC_AUTHORIZATION_FAILED");
+    }
+}
+
+#[test]
 fn a_resumed_rejoin_keeps_its_fallback_until_the_new_copy_is_whole() {
-    let (east, west) = parted_sites();
+    let (east, west) = parted_sites(1);
     let rejoin = format!("standby rejoin --execute --from {}", west.address());
     east.run_until("EndsBeforeCopyingAnew", &rejoin);
     east.run_until("RejoinEndsUncut", &rejoin);
@@ -81,7 +119,7 @@ fn a_resumed_rejoin_keeps_its_fallback_until_the_new_copy_is_whole() {
 
 #[test]
 fn a_site_that_rejoins_an_opened_fallback_hands_back_only_its_own_records() {
-    let (east, west) = parted_sites();
+    let (east, west) = parted_sites(1);
     west.ok("produce trimmed -v west");
     east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --from {}", west.address()));
     east.fail_over().ok();
@@ -134,8 +172,25 @@ fn a_record_is_handed_back_again_if_only_its_receipt_has_reached_the_standby() {
 }
 
 #[test]
+fn a_hand_back_that_has_ended_before_or_after_its_batch_sends_each_record_once() {
+    let (east, west) = parted_sites(1);
+    east.rejoin(&west).ok();
+    let lost = east.lost();
+    west.ok("config set topic other max.message.bytes=1");
+    west.feed_until("HandBackEndsEarly", "produce -f json", &lost);
+    assert_eq!([west.ok("consume trimmed -e"), west.ok("consume other -e")], ["deleted\ncommon\nacross\nstray\n", "common\n"]);
+    west.ok("config set topic other max.message.bytes=1000000");
+    // An application's record with the same content is not the lost one.
+    west.ok("produce other -v across");
+    west.feed("produce -f json", &lost).fails(0, "2 records that the cluster has already");
+    west.feed("produce -f json", &lost).fails(0, "5 records that the cluster has already");
+    assert_eq!(west.ok("consume trimmed -e"), "deleted\ncommon\nacross\nstray\n");
+    assert_eq!(west.ok("consume other -e"), "common\nacross\nacross\nplain\nstray\n");
+}
+
+#[test]
 fn a_rejoin_without_a_fallback_takes_no_room_for_one() {
-    let (east, west) = parted_sites();
+    let (east, west) = parted_sites(1);
     east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --without-fallback --from {}", west.address()));
     assert!(!east.has_fallback());
 }

@@ -35,7 +35,7 @@ pub mod expiry;
 mod groups;
 mod import;
 pub mod migrate;
-mod planted;
+pub mod planted;
 pub mod restore;
 mod rules;
 pub mod schemas;
@@ -52,6 +52,8 @@ use coreline_client::Stop;
 use coreline_reports::failure::Failure;
 use coreline_reports::interrupt;
 use coreline_text::visible::quoted;
+
+pub use self::topics::log_ends;
 
 /// A name of a topic, group or transactional id that nobody uses. Questions about it reveal defaults and rights.
 pub(crate) const UNUSED_NAME: &str = "-coreline-unused-name";

@@ -4,7 +4,7 @@
 
 /// A fault that can be planted.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// A shrink merges partitions that have the same key.
     ShrinkMixesKeys,
     /// A backup takes every gap in the offsets for harmless.
@@ -19,12 +19,14 @@ pub(crate) enum Fault {
     PromotionCutsNothing,
     /// It fails after it has aborted the open transactions. `tests/cluster/standby/promoting.rs` resumes it.
     PromotionEndsEarly,
-    /// A rejoin ends when it has written its point. `tests/cluster/standby/second_loss.rs` has this one and the next two.
+    /// A rejoin ends when it has written its point. `tests/cluster/standby/second_loss.rs` has this one and the rest.
     RejoinEndsLocked,
     /// It ends before its first cut.
     RejoinEndsUncut,
     /// A command ends when it has removed a topic in order to copy it anew.
     EndsBeforeCopyingAnew,
+    /// `produce` ends when lost records are acknowledged, before it has stored their receipts.
+    HandBackEndsEarly,
 }
 
 impl Fault {
@@ -33,7 +35,7 @@ impl Fault {
     }
 
     /// Ends the command as a kill would.
-    pub(crate) fn exit_if_planted(self) {
+    pub fn exit_if_planted(self) {
         if self.is_planted() {
             note!("a planted fault");
             std::process::exit(1);

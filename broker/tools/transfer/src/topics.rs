@@ -58,6 +58,25 @@ pub(crate) fn closed_ends(cluster: &mut Cluster, topics: &[ClosedTopic]) -> Resu
     offsets(cluster, &Vec::from_iter(partitions), LATEST, false)
 }
 
+/// Where the logs of the leaders end, with the records that are not yet replicated. It leaves out partitions without a leader.
+pub fn log_ends(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<Offsets, ClientError> {
+    let (mut ends, mut epochs) = (Offsets::new(), BTreeMap::<i32, BTreeMap<Partition, i32>>::new());
+    for topic in cluster.metadata(Topics::All)?.topics.iter().filter(|topic| !topic.internal && is_wanted(&topic.name)) {
+        for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
+            epochs.entry(p.leader).or_default().insert((topic.name.clone(), p.index), p.leader_epoch);
+        }
+    }
+    for (node, led) in epochs {
+        for (partition, found) in epoch_ends(cluster, node, &Vec::from_iter(led.keys().cloned()), |p| (led[p], led[p]))? {
+            let hint = "an unfinished shrink or import of the topic can be the cause; see `coreline cluster health`";
+            let hint = (found.error_code == ErrorCode::NotLeaderOrFollower.code()).then_some(hint);
+            ClientError::check(found.error_code, hint, || format!("the end of {}", named(&partition)))?;
+            ends.insert(partition, found.end_offset);
+        }
+    }
+    Ok(ends)
+}
+
 /// Asks a leader where leader epochs end. `epochs` gives the epoch in question and the leader's own, or -1.
 pub(crate) fn epoch_ends(
     cluster: &mut Cluster,

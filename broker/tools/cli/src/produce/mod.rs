@@ -1,6 +1,7 @@
 //! `coreline produce`: its arguments, and reading records from standard input, a file or the command line. `produce::send` sends them.
 
 mod encoded;
+mod homes;
 mod placement;
 mod receipts;
 mod send;

@@ -2,11 +2,16 @@
 //!
 //! Such a record is still at its offset, or at the one that its receipt names. The receipts are in a topic, so a standby has them. It may
 //! have a receipt without the record, so that is looked up too.
+//!
+//! A command may end between a batch and its receipts. So it first stores a *notice* for each record, with which the batch can be found.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 
 use bytes::Buf;
+use coreline_text::visible::harmless;
+use coreline_transfer::planted::Fault;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::Compression;
 use kafka_protocol::messages::CreateTopicsRequest;
@@ -16,11 +21,12 @@ use sha2::{Digest, Sha256};
 use crate::client::offsets::{EARLIEST, LATEST};
 use crate::client::peek::Peek;
 use crate::client::produce::{NewRecord, Placed, Producer, Producing};
-use crate::client::{ClientError, Cluster, Partition, To, text, topic_name};
+use crate::client::records::Fetched;
+use crate::client::{ClientError, Cluster, Partition, To, named, text, topic_name};
 
 /// It has one partition. `storage/FORMAT.md` describes its records.
 pub(super) const TOPIC: &str = "__coreline-receipts";
-/// All receipts are read into memory, so the topic keeps about 38 million.
+/// All receipts are read into memory, so the topic keeps those of about 19 million records.
 const SETTINGS: [(&str, &str); 4] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "1073741824"), ("segment.bytes", "134217728")];
 const REPLICAS_MAX: usize = 3;
@@ -44,14 +50,23 @@ struct Receipt {
     offset: i64,
 }
 
+/// Says that a batch of this producer was about to be sent, and that all its earlier ones are below this offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Notice {
+    producer_id: i64,
+    from: i64,
+}
+
 /// See the module documentation.
 pub(super) struct Receipts {
-    /// Those of earlier commands, by their origins.
+    /// Those of earlier commands, by their origins. A notice is only here if nothing has followed it.
     stored: Vec<Receipt>,
+    /// Whether the batch of a notice is in the log.
+    searched: BTreeMap<(Partition, Notice), bool>,
     /// What was read last, by partition and by whether only committed records were.
     windows: BTreeMap<(Partition, bool), Window>,
-    /// For each record that is not yet acknowledged its receipt, if it is a lost one.
-    awaited: BTreeMap<Partition, VecDeque<Option<Receipt>>>,
+    /// For each record of the next batch its receipt, if it is a lost one.
+    awaited: BTreeMap<Partition, Vec<Option<Receipt>>>,
     producer: Producer,
     /// The number of records that the cluster had already.
     pub(super) repeated: usize,
@@ -90,6 +105,15 @@ fn origin((topic_id, index, offset): (&str, i32, i64), timestamp: i64, content: 
 }
 
 impl Receipt {
+    /// A notice is stored in the form of a receipt, with an offset below -1.
+    fn of(self, notice: Notice) -> Receipt {
+        Receipt { content: notice.producer_id.to_be_bytes(), offset: -2 - notice.from, ..self }
+    }
+
+    fn notice(&self) -> Option<Notice> {
+        (self.offset < -1).then(|| Notice { producer_id: i64::from_be_bytes(self.content), from: -2 - self.offset })
+    }
+
     fn encode(&self) -> Vec<u8> {
         [&self.origin[..], &self.content, &self.index.to_be_bytes(), &self.offset.to_be_bytes()].concat()
     }
@@ -103,7 +127,7 @@ impl Receipt {
 impl Window {
     fn read(cluster: &mut Cluster, (partition, committed): &(Partition, bool), offset: i64) -> Result<Window, ClientError> {
         let mut window = Window { offsets: offset..i64::MAX, ..Window::default() };
-        if cluster.topics(std::slice::from_ref(&partition.0), false)?.iter().any(|topic| topic.partitions.len() > partition.1 as usize) {
+        if exists(cluster, partition)? {
             window.log_start = offset_at(cluster, partition, EARLIEST)?;
             let peek = Peek { offsets: window.offsets.clone(), bytes: FETCH_BYTES, committed: *committed };
             let peeked = cluster.peek(partition, &peek, &mut |record| {
@@ -121,6 +145,52 @@ fn offset_at(cluster: &mut Cluster, partition: &Partition, time: i64) -> Result<
     Ok(cluster.offsets_at(std::slice::from_ref(partition), time, false)?.get(partition).map_or(0, |at| at.offset))
 }
 
+/// Passes the records at these offsets to `each` while it returns true. It waits for those that are not yet replicated.
+fn read(
+    cluster: &mut Cluster,
+    partition: &Partition,
+    mut offsets: Range<i64>,
+    mut each: impl FnMut(&Fetched<'_>) -> bool,
+) -> Result<(), ClientError> {
+    let mut wants_more = true;
+    while wants_more && !offsets.is_empty() {
+        let peek = Peek { offsets: offsets.clone(), bytes: FETCH_BYTES, committed: false };
+        offsets.start = cluster.retry(|cluster| {
+            let peeked = cluster.peek(partition, &peek, &mut |record| {
+                wants_more = each(record);
+                wants_more
+            })?;
+            if peeked.is_short { Err(unreadable(partition, "its last records are not yet on all replicas")) } else { Ok(peeked.next) }
+        })?;
+    }
+    Ok(())
+}
+
+fn unreadable(partition: &Partition, why: &str) -> ClientError {
+    ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), Some(why), format!("cannot read {}", named(partition)))
+}
+
+fn has_batch(cluster: &mut Cluster, partition: &Partition, notice: Notice) -> Result<bool, ClientError> {
+    if !exists(cluster, partition)? {
+        return Ok(false);
+    }
+    note!("looking in {} for the last batch of an earlier command", harmless(&named(partition)));
+    let end = cluster.retry(|cluster| {
+        let ends = coreline_transfer::log_ends(cluster, &|name| name == partition.0)?;
+        ends.get(partition).copied().ok_or_else(|| unreadable(partition, "it has no leader"))
+    })?;
+    let mut is_found = false;
+    read(cluster, partition, notice.from..end, |record| {
+        is_found = record.producer_id == notice.producer_id;
+        !is_found
+    })?;
+    Ok(is_found)
+}
+
+fn exists(cluster: &mut Cluster, (topic, index): &Partition) -> Result<bool, ClientError> {
+    Ok(cluster.topics(std::slice::from_ref(topic), false)?.iter().any(|topic| topic.partitions.len() > *index as usize))
+}
+
 impl Receipts {
     /// Creates the topic if it is missing, and reads it.
     pub(super) fn open(cluster: &mut Cluster) -> Result<Receipts, ClientError> {
@@ -130,21 +200,19 @@ impl Receipts {
         }
         cluster.topics(&[TOPIC.to_owned()], false)?;
         let (partition, mut stored) = ((TOPIC.to_owned(), 0), Vec::new());
-        let mut offsets = 0..offset_at(cluster, &partition, LATEST)?;
-        while !offsets.is_empty() {
-            let peek = Peek { offsets: offsets.clone(), bytes: FETCH_BYTES, committed: false };
-            let peeked = cluster.peek(&partition, &peek, &mut |record| {
-                let mut rest = record.value.unwrap_or_default();
-                stored.extend(std::iter::from_fn(|| Receipt::take(&mut rest)));
-                true
-            })?;
-            ClientError::check(if peeked.is_short { ErrorCode::OffsetNotAvailable.code() } else { 0 }, None, || "its leader".into())?;
-            offsets.start = peeked.next;
-        }
-        stored.sort_unstable_by_key(|receipt| receipt.origin);
+        let end = offset_at(cluster, &partition, LATEST)?;
+        read(cluster, &partition, 0..end, |record| {
+            let mut rest = record.value.unwrap_or_default();
+            stored.extend(std::iter::from_fn(|| Receipt::take(&mut rest)));
+            true
+        })?;
+        // The newest of an origin comes first.
+        stored.reverse();
+        stored.sort_by_key(|receipt| receipt.origin);
+        stored.dedup_by(|older, newer| older.origin == newer.origin && older.notice().is_some());
         let producing = Producing { acks: -1, codec: Compression::None, level: None, idempotent: false, batch_bytes: 1 << 19 };
         let producer = Producer::new(cluster, producing)?;
-        Ok(Receipts { stored, windows: BTreeMap::new(), awaited: BTreeMap::new(), producer, repeated: 0 })
+        Ok(Receipts { stored, searched: BTreeMap::new(), windows: BTreeMap::new(), awaited: BTreeMap::new(), producer, repeated: 0 })
     }
 
     /// The origin of a record that was at this offset of the topic with this id. `None` if the cluster has the record already.
@@ -160,8 +228,16 @@ impl Receipts {
             self.window(cluster, (partition.clone(), true), offset)?.records.get(&offset) == Some(&(record.timestamp, content));
         let later = &self.stored[self.stored.partition_point(|receipt| receipt.origin < origin)..];
         for receipt in Vec::from_iter(later.iter().copied().take_while(|receipt| receipt.origin == origin)) {
+            let sent_to = (partition.0.clone(), receipt.index);
+            if let Some(notice) = receipt.notice() {
+                is_repeated |= match self.searched.entry((sent_to.clone(), notice)) {
+                    Entry::Occupied(known) => *known.get(),
+                    Entry::Vacant(open) => *open.insert(has_batch(cluster, &sent_to, notice)?),
+                };
+                continue;
+            }
             // An open transaction may hide it from a reader of committed records.
-            let window = self.window(cluster, ((partition.0.clone(), receipt.index), false), receipt.offset)?;
+            let window = self.window(cluster, (sent_to, false), receipt.offset)?;
             is_repeated |=
                 receipt.offset < window.log_start || window.records.get(&receipt.offset).is_some_and(|at| at.1 == receipt.content);
         }
@@ -180,22 +256,37 @@ impl Receipts {
     /// Comes for every record that is sent from now on. A lost one has an origin.
     pub(super) fn expect(&mut self, partition: &Partition, record: &NewRecord, origin: Option<Hash>) {
         let receipt = origin.map(|origin| Receipt { origin, content: content_of(record), index: partition.1, offset: -1 });
-        self.awaited.entry(partition.clone()).or_default().push_back(receipt);
+        self.awaited.entry(partition.clone()).or_default().push(receipt);
     }
 
-    /// Stores the receipts of these acknowledged batches.
-    pub(super) fn store(&mut self, cluster: &mut Cluster, placed: &[Placed]) -> Result<(), ClientError> {
-        let mut due = Vec::new();
+    /// Stores the notices of the records that this producer is about to send. It has nothing in flight.
+    pub(super) fn announce(&mut self, cluster: &mut Cluster, producer: &Producer) -> Result<(), ClientError> {
+        let (mut due, partitions) = (Vec::new(), Vec::from_iter(self.awaited.keys().cloned()));
+        for (partition, end) in cluster.offsets_at(&partitions, LATEST, false)? {
+            let Some(producer_id) = producer.id_in(&partition) else { continue };
+            let receipts = self.awaited.get(&partition).into_iter().flatten().flatten();
+            due.extend(receipts.map(|receipt| receipt.of(Notice { producer_id, from: end.offset })));
+        }
+        self.store(cluster, &due)
+    }
+
+    /// Stores the receipts of these acknowledged batches. The other records are given up.
+    pub(super) fn confirm(&mut self, cluster: &mut Cluster, placed: &[Placed]) -> Result<(), ClientError> {
+        Fault::HandBackEndsEarly.exit_if_planted();
+        let (mut due, mut awaited) = (Vec::new(), std::mem::take(&mut self.awaited));
         for batch in placed {
-            let awaited = self.awaited.entry(batch.partition.clone()).or_default();
-            let receipts = awaited.drain(..awaited.len().min(batch.records as usize));
             // With acks=0 the offsets are unknown, and count as deleted ones.
             let offsets = (batch.base_offset..).map(|offset| if batch.base_offset < 0 { -1 } else { offset });
-            due.extend(receipts.zip(offsets).filter_map(|(receipt, offset)| Some(Receipt { offset, ..receipt? }.encode())));
+            let receipts = awaited.remove(&batch.partition).into_iter().flatten();
+            due.extend(receipts.zip(offsets).filter_map(|(receipt, offset)| Some(Receipt { offset, ..receipt? })));
         }
+        self.store(cluster, &due)
+    }
+
+    fn store(&mut self, cluster: &mut Cluster, due: &[Receipt]) -> Result<(), ClientError> {
         for some in due.chunks(AT_ONCE) {
-            let record = NewRecord { value: Some(some.concat()), timestamp: crate::now_ms(), ..NewRecord::default() };
-            self.producer.push(&(TOPIC.to_owned(), 0), &record);
+            let value = Some(some.iter().flat_map(Receipt::encode).collect());
+            self.producer.push(&(TOPIC.to_owned(), 0), &NewRecord { value, timestamp: crate::now_ms(), ..NewRecord::default() });
             self.producer.flush(cluster, &mut Vec::new())?;
         }
         Ok(())
@@ -228,5 +319,8 @@ mod tests {
                 .concat();
         assert_eq!((Receipt::take(&mut &stored[..]), Receipt::take(&mut &stored[1..])), (Some(receipt), None));
         assert_eq!(receipt.encode(), stored);
+        let notice = Notice { producer_id: 6, from: 0 };
+        assert_eq!(receipt.of(notice).encode(), [&stored[..8], &6_i64.to_be_bytes(), &[0, 0, 0, 4], &(-2_i64).to_be_bytes()].concat());
+        assert_eq!((receipt.of(notice).notice(), Receipt { offset: -1, ..receipt }.notice()), (Some(notice), None));
     }
 }

@@ -2,23 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use coreline_text::visible::harmless;
 use coreline_transfer::expiry::expired_before_ms;
-use coreline_transfer::migrate::standby::are_kin;
 use coreline_transfer::settings;
-use coreline_wire::TopicId;
-use coreline_wire::message::standby::is_fallback;
 use coreline_wire::record::Compression;
 use serde::{Serialize, Serializer};
 
+use super::homes::Homes;
 use super::placement::{Origin, Placement};
 use super::receipts::{self, Receipts};
 use crate::client::partitioner::{Partitioner, Spread};
 use crate::client::produce::{Placed, Producer, Producing};
 use crate::client::{ClientError, Cluster, Partition};
-use crate::config::rows::{self, Resource};
 use crate::decode::Part;
 use crate::decode::encode::Encoder;
 use crate::failure::Failure;
@@ -104,12 +98,7 @@ pub(crate) struct Sender {
     placements: BTreeMap<String, Placement>,
     /// By topic, from its first record with a given timestamp on: the timestamp below which its records had expired then.
     expiries: BTreeMap<String, Option<i64>>,
-    /// The names of all topics by id, from the first record with an id on.
-    names: Option<BTreeMap<TopicId, String>>,
-    /// By the id in lost records, the topic that gets them, if one may.
-    homes: BTreeMap<String, Option<String>>,
-    /// By topic, the number of lost records that were left out because they have expired.
-    expired: BTreeMap<String, usize>,
+    homes: Homes,
     /// From the first lost record on.
     receipts: Option<Receipts>,
     /// Each is printed once.
@@ -153,9 +142,7 @@ impl Sender {
             counts,
             placements: BTreeMap::new(),
             expiries: BTreeMap::new(),
-            names: None,
-            homes: BTreeMap::new(),
-            expired: BTreeMap::new(),
+            homes: Homes::default(),
             receipts: None,
             time_notes: BTreeSet::new(),
             collected: 0,
@@ -208,7 +195,7 @@ impl Sender {
         let is_lost = topic_id.is_some() && self.target.topic.is_none();
         let mut receipt = None;
         if let Some(id) = topic_id.filter(|_| is_lost) {
-            let Some(name) = self.name_of(session, &id, topic.as_deref().unwrap_or_default())? else { return Ok(()) };
+            let Some(name) = self.homes.name_of(session, &id, topic.as_deref().unwrap_or_default())? else { return Ok(()) };
             if let (Some(index), Some(offset), Some(timestamp)) = (partition, offset, timestamp) {
                 record.timestamp = timestamp;
                 receipt = self.receipts(session)?.check(&mut session.cluster, (&id, (name.clone(), index), offset), &record)?;
@@ -268,7 +255,7 @@ impl Sender {
         if time.is_some() && !self.base.now && !self.target.allows_expired && self.has_expired(session, &topic, record.timestamp) {
             // The other lost records must get through.
             if is_lost {
-                *self.expired.entry(topic).or_default() += 1;
+                self.homes.count_expired(topic);
                 return Ok(());
             }
             let at = self.unit.map(|unit| format!("{unit} {place} of the input: ")).unwrap_or_default();
@@ -321,41 +308,6 @@ impl Sender {
         limit_ms.is_some_and(|limit_ms| (0..limit_ms).contains(&timestamp_ms))
     }
 
-    /// The present name of a topic that was once named `former`. `None` if its records are left out.
-    fn name_of(&mut self, session: &mut Session, id: &str, former: &str) -> Result<Option<String>, Failure> {
-        if let Some(home) = self.homes.get(id) {
-            return Ok(home.clone());
-        }
-        if self.names.is_none() {
-            let all = session.cluster.retry(|cluster| cluster.metadata(crate::client::metadata::Topics::All))?.topics;
-            self.names = Some(
-                all.into_iter()
-                    .filter(|topic| !is_fallback(&topic.name))
-                    .map(|topic| (TopicId(topic.id.into_bytes()), topic.name))
-                    .collect(),
-            );
-        }
-        let parsed = URL_SAFE_NO_PAD.decode(id).ok().and_then(|bytes| bytes.try_into().ok()).map(TopicId);
-        let found =
-            self.names.as_ref().zip(parsed).and_then(|(names, id)| {
-                names.get(&id).or_else(|| names.iter().find(|(other, _)| are_kin(**other, id)).map(|(_, name)| name))
-            });
-        let why = match found.cloned() {
-            Some(name) if !is_compacted(session, &name) => return Ok(self.homes.entry(id.to_owned()).or_insert(Some(name)).clone()),
-            Some(name) => format!(
-                "topic '{name}' is compacted, so its lost records would replace newer values and deletions of their keys; read them with \
-                 `coreline log lost DIR --topic {name}`, and pipe those that still count into `coreline produce {name} -f json`"
-            ),
-            None => format!(
-                "topic '{former}' with the id {id} is deleted, shrunk or hidden from you; bring it back with `coreline topic undelete`, \
-                 or name another topic for `coreline produce`; `coreline log lost DIR --topic={id}` prints its records"
-            ),
-        };
-        note!("left out: {}", harmless(&why));
-        self.homes.insert(id.to_owned(), None);
-        Ok(None)
-    }
-
     fn place_key(&mut self, session: &mut Session, topic: &str, count: u32, key: &[u8], origin: Origin) -> i32 {
         let placement = match self.placements.get_mut(topic) {
             Some(placement) => placement,
@@ -390,11 +342,15 @@ impl Sender {
             self.ends.push_back((self.handed, self.place));
             self.partitioner.batch_sent();
         }
-        let mut placed = Vec::new();
-        // No lost record is under way while others lack their receipts.
-        let send = if self.receipts.is_some() { Producer::flush } else { send };
-        let result = send(&mut self.producer, &mut session.cluster, &mut placed);
-        let stored = self.receipts.as_mut().map_or(Ok(()), |receipts| receipts.store(&mut session.cluster, &placed));
+        let (cluster, mut placed) = (&mut session.cluster, Vec::new());
+        let (result, stored) = match &mut self.receipts {
+            None => (send(&mut self.producer, cluster, &mut placed), Ok(())),
+            // No lost record is under way while others lack their receipts.
+            Some(receipts) => match receipts.announce(cluster, &self.producer) {
+                Ok(()) => (self.producer.flush(cluster, &mut placed), receipts.confirm(cluster, &placed)),
+                failed => (Ok(()), failed),
+            },
+        };
         self.has_failed = result.is_err() || stored.is_err();
         self.sent.records += placed.iter().map(|p| u64::from(p.records.unsigned_abs())).sum::<u64>();
         while let Some(&(_, place)) = self.ends.front().filter(|(records, _)| *records <= self.producer.leading_records) {
@@ -434,18 +390,7 @@ impl Sender {
         if let Some(repeated @ 1..) = self.receipts.as_ref().map(|receipts| receipts.repeated) {
             note!("left out: {} that the cluster has already; to send any again, name their topic", count(repeated, "record"));
         }
-        for (topic, records) in &self.expired {
-            note!(
-                "left out: {} beyond the retention.ms of topic '{}', which would be deleted at once",
-                count(*records, "record"),
-                harmless(topic)
-            );
-        }
-        if let topics @ 1.. = self.homes.values().filter(|home| home.is_none()).count() + self.expired.len() {
-            let (topics, sent) = (count(topics, "topic"), count(self.sent.records as usize, "other record"));
-            return Err(Failure::Failed(format!("records of {topics} were left out; {sent} sent")));
-        }
-        printed
+        self.homes.report(self.sent.records).and(printed)
     }
 
     fn print(&self, session: &mut Session, all: bool) -> Result<(), Failure> {
@@ -505,10 +450,4 @@ fn no_partition(topic: &str, index: i32, count: u32) -> Failure {
 fn batch_bytes_max(session: &mut Session, topic: &str) -> usize {
     let all = settings::read(&mut session.cluster, &[topic.to_owned()]).unwrap_or_default();
     all.get(topic).and_then(|settings| settings.get("max.message.bytes")?.parse().ok()).unwrap_or(usize::MAX)
-}
-
-/// False also if the user may not see the topic's settings.
-fn is_compacted(session: &mut Session, topic: &str) -> bool {
-    let settings = rows::describe(&mut session.cluster, &Resource::Topic(topic.to_owned()), None).unwrap_or_default();
-    settings.iter().any(|row| row.name == "cleanup.policy" && row.value.as_ref().is_some_and(|policy| policy.contains("compact")))
 }

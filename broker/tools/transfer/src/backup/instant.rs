@@ -14,7 +14,7 @@ use std::time::Duration;
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::transactions::Transaction;
-use coreline_client::{ClientError, Cluster, Partition, named};
+use coreline_client::{ClientError, Cluster, Partition};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
 use uuid::Uuid;
@@ -22,7 +22,7 @@ use uuid::Uuid;
 use super::closed_topics;
 use super::group_offsets::GroupOffsets;
 use crate::groups::Groups;
-use crate::topics::{self, Offsets};
+use crate::topics::{self, log_ends};
 use crate::{pause, some_of};
 
 pub(crate) type Filter<'a> = &'a dyn Fn(&str) -> bool;
@@ -214,24 +214,6 @@ pub(super) fn await_replication(cluster: &mut Cluster, is_wanted: Filter<'_>) ->
         note!("warning: {} have too few replicas in sync; the backup lacks their newest acks=1 records", some_of(&names));
     }
     Ok(())
-}
-
-fn log_ends(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<Offsets, ClientError> {
-    let (mut ends, mut epochs) = (Offsets::new(), BTreeMap::<i32, BTreeMap<Partition, i32>>::new());
-    for topic in cluster.metadata(Topics::All)?.topics.iter().filter(|topic| !topic.internal && is_wanted(&topic.name)) {
-        for p in topic.partitions.iter().filter(|p| p.leader >= 0) {
-            epochs.entry(p.leader).or_default().insert((topic.name.clone(), p.index), p.leader_epoch);
-        }
-    }
-    for (node, led) in epochs {
-        for (partition, found) in topics::epoch_ends(cluster, node, &Vec::from_iter(led.keys().cloned()), |p| (led[p], led[p]))? {
-            let hint = "an unfinished shrink or import of the topic can be the cause; see `coreline cluster health`";
-            let hint = (found.error_code == ErrorCode::NotLeaderOrFollower.code()).then_some(hint);
-            ClientError::check(found.error_code, hint, || format!("the end of {}", named(&partition)))?;
-            ends.insert(partition, found.end_offset);
-        }
-    }
-    Ok(ends)
 }
 
 /// The next listing has no topic that was deleted meanwhile.
