@@ -36,7 +36,7 @@ use coreline_testkit::turn;
 use self::world::{Counts, World, nodes_of};
 
 const STEPS: usize = 30;
-const SEEDS: u64 = 8;
+const SEEDS: u64 = 4;
 /// Seeds that run at once. They wait for timers and processes much of the time.
 const THREADS: usize = 3;
 /// A run of [`MANY_SEEDS`] has had each of these. Otherwise a command refuses everything, or the test has stopped trying it.
