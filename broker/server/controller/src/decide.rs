@@ -10,7 +10,7 @@ use coreline_metadata::record::MetadataRecord;
 use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
-    balance, broker, client_quota, config, deletion, disks, election, features, handover, import, isr, liveness, maintain, node_files,
+    balance, broker, client_quota, config, deletion, disks, elect_leaders, features, handover, import, isr, liveness, maintain, node_files,
     partitions, placement, producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
@@ -99,7 +99,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::ReportRoom { id, epoch, full } => disks::report_room(image, *id, *epoch, *full),
         ControllerRequest::ReportDamage { id, epoch, damaged, mended } => disks::report_damage(image, (*id, *epoch), damaged, mended),
         ControllerRequest::ElectLeaders { kind, topics } => {
-            election::elect_leaders(image, *kind, topics.as_deref()).map(ControllerResponse::ElectLeaders)
+            elect_leaders::elect_leaders(image, *kind, topics.as_deref()).map(ControllerResponse::ElectLeaders)
         }
         ControllerRequest::Reassign { partitions, factor_may_change } => {
             reassign::reassign(image, partitions, *factor_may_change).map(ControllerResponse::Reassign)

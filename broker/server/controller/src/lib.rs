@@ -3,7 +3,7 @@
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! The broker's `controller/driver.rs` runs them on the metadata shard, and every shard sends its requests through `client`.
 //!
-//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `election`, `handover`, `probation`, `reassign`, `repair`, `balance` and
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `elect_leaders`, `handover`, `probation`, `reassign`, `repair`, `balance` and
 //! `maintain` change partitions. They all do so through `changes`, by the rules of `replica_state`.
 
 #[cfg(test)]
@@ -32,7 +32,7 @@ mod deletion_tests;
 #[cfg(test)]
 mod disk_tests;
 mod disks;
-pub mod election;
+pub mod elect_leaders;
 pub mod features;
 mod former;
 mod handover;

@@ -1,7 +1,7 @@
 //! Takes this node's requests to the controller, wherever the quorum's leader is.
 //!
 //! A request is answered when this node's shards have its change. It is sent again only if it is certain that nothing was done; otherwise
-//! the caller gets `TimedOut`, and the metadata tell what has happened.
+//! the client gets REQUEST_TIMED_OUT, and the metadata tell what has happened. It gets NOT_CONTROLLER if no leader takes the request.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
 //! Decides ElectLeaders requests (KIP-183, KIP-460), which elect the preferred replica or any live one.
+//! `replica_state.rs` has the rules of all elections.
 //!
 //! A preferred replica only becomes the leader's successor here (`handover.rs`), and the handler waits until it leads.
 //! Error codes and messages are those of Apache Kafka 4.3.1.
