@@ -114,9 +114,17 @@ impl Producer {
         (std::mem::replace(&mut self.producing.codec, codec), std::mem::replace(&mut self.producing.level, level))
     }
 
-    /// The producer id that the next batch of this partition gets, if it gets one.
-    pub fn id_in(&self, partition: &Partition) -> Option<i64> {
-        self.sequences.get(partition).map(|sequence| sequence.identity).or(self.identity).map(|(id, _)| id)
+    /// The producer id of this partition's batches; -1 if it is not idempotent.
+    pub fn id_in(&self, partition: &Partition) -> i64 {
+        self.sequences.get(partition).map(|sequence| sequence.identity).or(self.identity).map_or(-1, |(id, _)| id)
+    }
+
+    /// From now on it is idempotent and waits for all in-sync replicas. Nothing may be in flight.
+    pub fn make_idempotent(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
+        if self.identity.is_none() {
+            (self.identity, self.producing.acks) = (Some(new_identity(cluster)?), -1);
+        }
+        Ok(())
     }
 
     /// Adds a record; true if the partition's batch, or all batches together, are large enough to send.

@@ -1,5 +1,7 @@
 //! The live site is lost while the standby copies a topic anew, or an operator hands the same records back again.
 
+use std::io::Write;
+
 use coreline_testkit::cli;
 use coreline_testkit::waiting::wait_until;
 
@@ -176,8 +178,13 @@ fn a_hand_back_that_has_ended_before_or_after_its_batch_sends_each_record_once()
     let (east, west) = parted_sites(1);
     east.rejoin(&west).ok();
     let lost = east.lost();
+    west.feed_until(
+        "HandBackEndsEarly",
+        "produce -f json",
+        &Vec::from_iter(lost.lines().filter(|line| line.contains("trimmed"))).join("\n"),
+    );
     west.ok("config set topic other max.message.bytes=1");
-    west.feed_until("HandBackEndsEarly", "produce -f json", &lost);
+    west.feed("produce -f json", &lost).fails(1, "MESSAGE_TOO_LARGE");
     assert_eq!([west.ok("consume trimmed -e"), west.ok("consume other -e")], ["deleted\ncommon\nacross\nstray\n", "common\n"]);
     west.ok("config set topic other max.message.bytes=1000000");
     // An application's record with the same content is not the lost one.
@@ -186,6 +193,55 @@ fn a_hand_back_that_has_ended_before_or_after_its_batch_sends_each_record_once()
     west.feed("produce -f json", &lost).fails(0, "5 records that the cluster has already");
     assert_eq!(west.ok("consume trimmed -e"), "deleted\ncommon\nacross\nstray\n");
     assert_eq!(west.ok("consume other -e"), "common\nacross\nacross\nplain\nstray\n");
+}
+
+/// A live site and six lost records that differ only in their offsets, which are 1 to 6.
+fn equal_records() -> (Site, Vec<String>) {
+    let (east, west) = (Site::start(1), Site::start(1));
+    east.ok("produce t --create -v common");
+    let follow = west.follow(&east, "");
+    west.catch_up();
+    drop(follow);
+    west.fail_over().ok();
+    east.feed(&format!("produce t --no-idempotence --timestamp {}", coreline_reports::now_ms()), &"same\n".repeat(6)).ok();
+    west.ok("produce t -v own");
+    east.rejoin(&west).ok();
+    (west, east.lost().lines().map(|line| format!("{line}\n")).collect())
+}
+
+#[test]
+fn a_record_is_not_taken_for_an_equal_one_that_was_handed_back_to_its_offset() {
+    let (west, lost) = equal_records();
+    west.feed("produce -f json --acks 1", &lost[..3].concat()).ok();
+    west.feed("produce -f json", &lost.concat()).fails(0, "3 records that the cluster has already");
+    assert_eq!(west.ok("consume t -e").matches("same").count(), 6);
+}
+
+#[test]
+fn a_hand_back_stops_if_another_one_has_begun() {
+    let (west, lost) = equal_records();
+    let mut first = cli::command(CORELINE, west.address(), &["produce", "-f", "json"]).spawn().unwrap();
+    let mut input = first.stdin.take().unwrap();
+    input.write_all(lost[0].as_bytes()).unwrap();
+    wait_until("its notice and its receipt", || {
+        west.feed("consume __coreline-receipts -e -f %o", "").result().is_ok_and(|all| all == "01")
+    });
+    west.feed("produce -f json", &lost.concat()).fails(0, "1 record that the cluster has already");
+    input.write_all(lost[1..].concat().as_bytes()).unwrap();
+    drop(input);
+    cli::ended(first, &["produce"]).fails(1, "another command is handing records back");
+    assert_eq!(west.ok("consume t -e").matches("same").count(), 6);
+}
+
+#[test]
+fn nothing_is_handed_back_to_a_topic_whose_settings_are_hidden() {
+    let (west, lost) = equal_records();
+    for line in ["acl mode report", "acl add ANONYMOUS --allow create,read,write --topic *", "acl add root --admin", "acl mode on --force"]
+    {
+        west.ok(line);
+    }
+    west.feed("produce -f json", &lost.concat()).fails(1, "DescribeConfigs on it is needed");
+    assert_eq!(west.ok("consume t -e"), "common\nown\n");
 }
 
 #[test]

@@ -195,7 +195,7 @@ fn print_file(
                 record_json::write(&fetched(header, &record, &topic, tail.partition.partition, offset), &mut line)
                     .map_err(Failure::Failed)?;
                 out.write_all(&line[..line.len() - "}\n".len()])?;
-                writeln!(out, r#","topic_id":"{}"}}"#, tail.partition.topic)?;
+                writeln!(out, r#","producer_id":{},"topic_id":"{}"}}"#, header.producer_id, tail.partition.topic)?;
                 tally.printed += 1;
             }
         }

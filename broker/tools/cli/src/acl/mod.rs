@@ -324,7 +324,9 @@ fn check(
         Verdict::SuperUser => format!("{user} is in super.users"),
         Verdict::Rule(acl) => format!("the ACL \"{acl}\""),
         Verdict::Unprotected => "no ACL covers it, and allow.everyone.if.no.acl.found is true".to_owned(),
-        Verdict::NoRule if needs_administrator(asked.0, asked.1, asked.2) => "it needs an ACL, and Alter on the cluster".to_owned(),
+        Verdict::NoRule if needs_administrator(asked.0, asked.1, asked.2) && !on_cluster(Operation::Alter).allows() => {
+            "it needs an ACL, and Alter on the cluster".to_owned()
+        }
         Verdict::NoRule => "no ACL allows it".to_owned(),
     };
     let allowed = is_off || verdict.allows();

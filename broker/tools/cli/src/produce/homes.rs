@@ -7,6 +7,7 @@ use coreline_transfer::migrate::standby::are_kin;
 use coreline_wire::TopicId;
 use coreline_wire::message::standby::is_fallback;
 
+use crate::client::ClientError;
 use crate::client::metadata::Topics;
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
@@ -43,11 +44,15 @@ impl Homes {
             self.names.as_ref().zip(TopicId::parse(id)).and_then(|(names, id)| {
                 names.get(&id).or_else(|| names.iter().find(|(other, _)| are_kin(**other, id)).map(|(_, name)| name))
             });
-        let why = match found.cloned() {
-            Some(name) if !is_compacted(session, &name) => return Ok(self.by_id.entry(id.to_owned()).or_insert(Some(name)).clone()),
-            Some(name) => format!(
+        let why = match found.map(|name| (name.clone(), is_compacted(session, name))) {
+            Some((name, Ok(false))) => return Ok(self.by_id.entry(id.to_owned()).or_insert(Some(name)).clone()),
+            Some((name, Ok(true))) => format!(
                 "topic '{name}' is compacted, so its lost records would replace newer values and deletions of their keys; read them with \
                  `coreline log lost DIR --topic {name}`, and pipe those that still count into `coreline produce {name} -f json`"
+            ),
+            Some((name, Err(error))) => format!(
+                "cannot tell whether the lost records of topic '{name}' have expired or would replace newer values, for which \
+                 DescribeConfigs on it is needed: {error}"
             ),
             None => format!(
                 "topic '{former}' with the id {id} is deleted, shrunk or hidden from you; bring it back with `coreline topic undelete`, \
@@ -77,8 +82,7 @@ impl Homes {
     }
 }
 
-/// False also if the user may not see the topic's settings.
-fn is_compacted(session: &mut Session, topic: &str) -> bool {
-    let settings = rows::describe(&mut session.cluster, &Resource::Topic(topic.to_owned()), None).unwrap_or_default();
-    settings.iter().any(|row| row.name == "cleanup.policy" && row.value.as_ref().is_some_and(|policy| policy.contains("compact")))
+fn is_compacted(session: &mut Session, topic: &str) -> Result<bool, ClientError> {
+    let settings = rows::describe(&mut session.cluster, &Resource::Topic(topic.to_owned()), None)?;
+    Ok(settings.iter().any(|row| row.name == "cleanup.policy" && row.value.as_ref().is_some_and(|policy| policy.contains("compact"))))
 }

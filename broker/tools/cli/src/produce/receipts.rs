@@ -1,10 +1,12 @@
 //! `Receipts`: tells the records of `coreline log lost` that a cluster has already, so that a hand-back can be run again.
 //!
 //! Such a record is still at its offset, or at the one that its receipt names. The receipts are in a topic, so a standby has them. It may
-//! have a receipt without the record, so that is looked up too.
+//! have a receipt without the record, so that is looked up too. Records can be alike, so their producer id must match as well.
 //!
 //! A command may end between a batch and its receipts. So it first stores a *notice* for each record, with which the batch can be found.
+//! It stops if another command has written to the topic before its notices.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
@@ -23,9 +25,11 @@ use crate::client::peek::Peek;
 use crate::client::produce::{NewRecord, Placed, Producer, Producing};
 use crate::client::records::Fetched;
 use crate::client::{ClientError, Cluster, Partition, To, named, text, topic_name};
+use crate::failure::Failure;
+use crate::now_ms;
 
 /// It has one partition. `storage/FORMAT.md` describes its records.
-pub(super) const TOPIC: &str = "__coreline-receipts";
+const TOPIC: &str = "__coreline-receipts";
 /// All receipts are read into memory, so the topic keeps those of about 19 million records.
 const SETTINGS: [(&str, &str); 4] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "1073741824"), ("segment.bytes", "134217728")];
@@ -40,33 +44,31 @@ const WINDOW_RECORDS_MAX: usize = 4_096;
 type Hash = [u8; 8];
 
 /// Says where a lost record was sent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Receipt {
     /// Of the record and of the place at which it was lost.
     origin: Hash,
-    /// Of the record as it was sent.
-    content: Hash,
-    index: i32,
-    offset: i64,
-}
-
-/// Says that a batch of this producer was about to be sent, and that all its earlier ones are below this offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Notice {
+    /// Each command has one of its own.
     producer_id: i64,
-    from: i64,
+    index: i32,
+    /// A notice has -1 minus the end of the partition before its batch.
+    offset: i64,
 }
 
 /// See the module documentation.
 pub(super) struct Receipts {
-    /// Those of earlier commands, by their origins. A notice is only here if nothing has followed it.
+    /// Those of earlier commands, by their origins. A notice is only here if its receipt is not.
     stored: Vec<Receipt>,
-    /// Whether the batch of a notice is in the log.
-    searched: BTreeMap<(Partition, Notice), bool>,
+    /// The end of the topic, if only this command has written to it since it read those.
+    end: i64,
+    /// Until then an earlier command may still send the batches of its last notices.
+    settled_ms: i64,
+    /// Whether the batch of a notice is in the log, by partition, producer id and offset.
+    searched: BTreeMap<(Partition, i64, i64), bool>,
     /// What was read last, by partition and by whether only committed records were.
     windows: BTreeMap<(Partition, bool), Window>,
-    /// For each record of the next batch its receipt, if it is a lost one.
-    awaited: BTreeMap<Partition, Vec<Option<Receipt>>>,
+    /// For each record of the next batch its origin, if it is a lost one.
+    awaited: BTreeMap<Partition, Vec<Option<Hash>>>,
     producer: Producer,
     /// The number of records that the cluster had already.
     pub(super) repeated: usize,
@@ -77,8 +79,8 @@ pub(super) struct Receipts {
 struct Window {
     log_start: i64,
     offsets: Range<i64>,
-    /// Timestamp and content, by offset.
-    records: BTreeMap<i64, (i64, Hash)>,
+    /// Producer id, timestamp and content, by offset.
+    records: BTreeMap<i64, (i64, i64, Hash)>,
 }
 
 fn first_bytes(hash: Sha256) -> Hash {
@@ -105,22 +107,17 @@ fn origin((topic_id, index, offset): (&str, i32, i64), timestamp: i64, content: 
 }
 
 impl Receipt {
-    /// A notice is stored in the form of a receipt, with an offset below -1.
-    fn of(self, notice: Notice) -> Receipt {
-        Receipt { content: notice.producer_id.to_be_bytes(), offset: -2 - notice.from, ..self }
-    }
-
-    fn notice(&self) -> Option<Notice> {
-        (self.offset < -1).then(|| Notice { producer_id: i64::from_be_bytes(self.content), from: -2 - self.offset })
+    fn is_notice(&self) -> bool {
+        self.offset < 0
     }
 
     fn encode(&self) -> Vec<u8> {
-        [&self.origin[..], &self.content, &self.index.to_be_bytes(), &self.offset.to_be_bytes()].concat()
+        [&self.origin[..], &self.producer_id.to_be_bytes(), &self.index.to_be_bytes(), &self.offset.to_be_bytes()].concat()
     }
 
     fn take(bytes: &mut &[u8]) -> Option<Receipt> {
-        let (origin, content) = (bytes.try_get_u64().ok()?.to_be_bytes(), bytes.try_get_u64().ok()?.to_be_bytes());
-        Some(Receipt { origin, content, index: bytes.try_get_i32().ok()?, offset: bytes.try_get_i64().ok()? })
+        let (origin, producer_id) = (bytes.try_get_u64().ok()?.to_be_bytes(), bytes.try_get_i64().ok()?);
+        Some(Receipt { origin, producer_id, index: bytes.try_get_i32().ok()?, offset: bytes.try_get_i64().ok()? })
     }
 }
 
@@ -132,7 +129,7 @@ impl Window {
             let peek = Peek { offsets: window.offsets.clone(), bytes: FETCH_BYTES, committed: *committed };
             let peeked = cluster.peek(partition, &peek, &mut |record| {
                 let content = content([record.key, record.value], record.headers.iter().map(|(name, value)| (&**name, *value)));
-                window.records.insert(record.offset, (record.timestamp, content));
+                window.records.insert(record.offset, (record.producer_id, record.timestamp, content));
                 window.records.len() < WINDOW_RECORDS_MAX
             })?;
             window.offsets.end = peeked.next;
@@ -170,21 +167,26 @@ fn unreadable(partition: &Partition, why: &str) -> ClientError {
     ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), Some(why), format!("cannot read {}", named(partition)))
 }
 
-fn has_batch(cluster: &mut Cluster, partition: &Partition, notice: Notice) -> Result<bool, ClientError> {
+/// Whether the batch of a notice is in the log. Before `settled_ms` it waits for the batch.
+fn has_batch(cluster: &mut Cluster, partition: &Partition, notice: Receipt, settled_ms: i64) -> Result<bool, ClientError> {
     if !exists(cluster, partition)? {
         return Ok(false);
     }
     note!("looking in {} for the last batch of an earlier command", harmless(&named(partition)));
-    let end = cluster.retry(|cluster| {
-        let ends = coreline_transfer::log_ends(cluster, &|name| name == partition.0)?;
-        ends.get(partition).copied().ok_or_else(|| unreadable(partition, "it has no leader"))
-    })?;
-    let mut is_found = false;
-    read(cluster, partition, notice.from..end, |record| {
-        is_found = record.producer_id == notice.producer_id;
-        !is_found
-    })?;
-    Ok(is_found)
+    cluster.retry(|cluster| {
+        let (is_settled, mut is_found) = (now_ms() >= settled_ms, false);
+        let end = log_end(cluster, partition)?;
+        read(cluster, partition, -1 - notice.offset..end, |record| {
+            is_found = record.producer_id == notice.producer_id;
+            !is_found
+        })?;
+        if is_found || is_settled { Ok(is_found) } else { Err(unreadable(partition, "an earlier command may still write to it")) }
+    })
+}
+
+fn log_end(cluster: &mut Cluster, partition: &Partition) -> Result<i64, ClientError> {
+    let ends = coreline_transfer::log_ends(cluster, &|name| name == partition.0)?;
+    ends.get(partition).copied().ok_or_else(|| unreadable(partition, "it has no leader"))
 }
 
 fn exists(cluster: &mut Cluster, (topic, index): &Partition) -> Result<bool, ClientError> {
@@ -199,20 +201,21 @@ impl Receipts {
             create(cluster, metadata.brokers.len().clamp(1, REPLICAS_MAX))?;
         }
         cluster.topics(&[TOPIC.to_owned()], false)?;
-        let (partition, mut stored) = ((TOPIC.to_owned(), 0), Vec::new());
-        let end = offset_at(cluster, &partition, LATEST)?;
+        let (partition, mut stored, mut noticed_ms) = ((TOPIC.to_owned(), 0), Vec::new(), None);
+        let end = cluster.retry(|cluster| log_end(cluster, &partition))?;
         read(cluster, &partition, 0..end, |record| {
-            let mut rest = record.value.unwrap_or_default();
+            let (mut rest, before) = (record.value.unwrap_or_default(), stored.len());
             stored.extend(std::iter::from_fn(|| Receipt::take(&mut rest)));
+            noticed_ms = stored.get(before).is_some_and(Receipt::is_notice).then_some(record.timestamp);
             true
         })?;
-        // The newest of an origin comes first.
-        stored.reverse();
-        stored.sort_by_key(|receipt| receipt.origin);
-        stored.dedup_by(|older, newer| older.origin == newer.origin && older.notice().is_some());
-        let producing = Producing { acks: -1, codec: Compression::None, level: None, idempotent: false, batch_bytes: 1 << 19 };
-        let producer = Producer::new(cluster, producing)?;
-        Ok(Receipts { stored, searched: BTreeMap::new(), windows: BTreeMap::new(), awaited: BTreeMap::new(), producer, repeated: 0 })
+        stored.sort_unstable_by_key(|receipt| (receipt.origin, receipt.producer_id, Reverse(receipt.offset)));
+        stored.dedup_by_key(|receipt| (receipt.origin, receipt.producer_id));
+        let settled_ms = noticed_ms.map_or(0, |at_ms| at_ms.min(now_ms()) + i64::from(cluster.timeout_ms()));
+        let producing = Producing { acks: -1, codec: Compression::None, level: None, idempotent: true, batch_bytes: 1 << 19 };
+        let (producer, searched, windows, awaited) =
+            (Producer::new(cluster, producing)?, BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Ok(Receipts { stored, end, settled_ms, searched, windows, awaited, producer, repeated: 0 })
     }
 
     /// The origin of a record that was at this offset of the topic with this id. `None` if the cluster has the record already.
@@ -220,29 +223,34 @@ impl Receipts {
         &mut self,
         cluster: &mut Cluster,
         (id, partition, offset): (&str, Partition, i64),
-        record: &NewRecord,
+        (record, producer_id): (&NewRecord, i64),
     ) -> Result<Option<Hash>, ClientError> {
         let content = content_of(record);
         let origin = origin((id, partition.1, offset), record.timestamp, content);
-        let mut is_repeated =
-            self.window(cluster, (partition.clone(), true), offset)?.records.get(&offset) == Some(&(record.timestamp, content));
+        let at_offset = self.window(cluster, (partition.clone(), true), offset)?.records.get(&offset);
+        let mut is_repeated = at_offset == Some(&(producer_id, record.timestamp, content));
         let later = &self.stored[self.stored.partition_point(|receipt| receipt.origin < origin)..];
-        for receipt in Vec::from_iter(later.iter().copied().take_while(|receipt| receipt.origin == origin)) {
-            let sent_to = (partition.0.clone(), receipt.index);
-            if let Some(notice) = receipt.notice() {
-                is_repeated |= match self.searched.entry((sent_to.clone(), notice)) {
-                    Entry::Occupied(known) => *known.get(),
-                    Entry::Vacant(open) => *open.insert(has_batch(cluster, &sent_to, notice)?),
-                };
-                continue;
-            }
-            // An open transaction may hide it from a reader of committed records.
-            let window = self.window(cluster, (sent_to, false), receipt.offset)?;
-            is_repeated |=
-                receipt.offset < window.log_start || window.records.get(&receipt.offset).is_some_and(|at| at.1 == receipt.content);
+        let mut receipts = Vec::from_iter(later.iter().copied().take_while(|receipt| receipt.origin == origin));
+        // The search for a notice's batch may read the rest of the log.
+        receipts.sort_unstable_by_key(Receipt::is_notice);
+        for receipt in receipts {
+            is_repeated = is_repeated || self.holds(cluster, (partition.0.clone(), receipt.index), receipt)?;
         }
         self.repeated += usize::from(is_repeated);
         Ok((!is_repeated).then_some(origin))
+    }
+
+    /// Whether the partition has the record of this receipt or notice, or has had it.
+    fn holds(&mut self, cluster: &mut Cluster, partition: Partition, receipt: Receipt) -> Result<bool, ClientError> {
+        if receipt.is_notice() {
+            return Ok(match self.searched.entry((partition.clone(), receipt.producer_id, receipt.offset)) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(open) => *open.insert(has_batch(cluster, &partition, receipt, self.settled_ms)?),
+            });
+        }
+        // An open transaction may hide it from a reader of committed records.
+        let window = self.window(cluster, (partition, false), receipt.offset)?;
+        Ok(receipt.offset < window.log_start || window.records.get(&receipt.offset).is_some_and(|at| at.0 == receipt.producer_id))
     }
 
     fn window(&mut self, cluster: &mut Cluster, of: (Partition, bool), offset: i64) -> Result<&Window, ClientError> {
@@ -254,43 +262,54 @@ impl Receipts {
     }
 
     /// Comes for every record that is sent from now on. A lost one has an origin.
-    pub(super) fn expect(&mut self, partition: &Partition, record: &NewRecord, origin: Option<Hash>) {
-        let receipt = origin.map(|origin| Receipt { origin, content: content_of(record), index: partition.1, offset: -1 });
-        self.awaited.entry(partition.clone()).or_default().push(receipt);
+    pub(super) fn expect(&mut self, partition: &Partition, origin: Option<Hash>) {
+        self.awaited.entry(partition.clone()).or_default().push(origin);
     }
 
     /// Stores the notices of the records that this producer is about to send. It has nothing in flight.
-    pub(super) fn announce(&mut self, cluster: &mut Cluster, producer: &Producer) -> Result<(), ClientError> {
+    pub(super) fn announce(&mut self, cluster: &mut Cluster, producer: &Producer) -> Result<(), Failure> {
         let (mut due, partitions) = (Vec::new(), Vec::from_iter(self.awaited.keys().cloned()));
         for (partition, end) in cluster.offsets_at(&partitions, LATEST, false)? {
-            let Some(producer_id) = producer.id_in(&partition) else { continue };
-            let receipts = self.awaited.get(&partition).into_iter().flatten().flatten();
-            due.extend(receipts.map(|receipt| receipt.of(Notice { producer_id, from: end.offset })));
+            let (producer_id, index, offset) = (producer.id_in(&partition), partition.1, -1 - end.offset);
+            let origins = self.awaited.get(&partition).into_iter().flatten().flatten();
+            due.extend(origins.map(|&origin| Receipt { origin, producer_id, index, offset }));
         }
-        self.store(cluster, &due)
-    }
-
-    /// Stores the receipts of these acknowledged batches. The other records are given up.
-    pub(super) fn confirm(&mut self, cluster: &mut Cluster, placed: &[Placed]) -> Result<(), ClientError> {
-        Fault::HandBackEndsEarly.exit_if_planted();
-        let (mut due, mut awaited) = (Vec::new(), std::mem::take(&mut self.awaited));
-        for batch in placed {
-            // With acks=0 the offsets are unknown, and count as deleted ones.
-            let offsets = (batch.base_offset..).map(|offset| if batch.base_offset < 0 { -1 } else { offset });
-            let receipts = awaited.remove(&batch.partition).into_iter().flatten();
-            due.extend(receipts.zip(offsets).filter_map(|(receipt, offset)| Some(Receipt { offset, ..receipt? })));
-        }
-        self.store(cluster, &due)
-    }
-
-    fn store(&mut self, cluster: &mut Cluster, due: &[Receipt]) -> Result<(), ClientError> {
         for some in due.chunks(AT_ONCE) {
-            let value = Some(some.iter().flat_map(Receipt::encode).collect());
-            self.producer.push(&(TOPIC.to_owned(), 0), &NewRecord { value, timestamp: crate::now_ms(), ..NewRecord::default() });
-            self.producer.flush(cluster, &mut Vec::new())?;
+            if !self.store(cluster, some)? {
+                return Err(Failure::Failed("another command is handing records back; run this one again when that has ended".into()));
+            }
         }
         Ok(())
     }
+
+    /// Stores the receipts of these acknowledged batches. The other records are given up.
+    pub(super) fn confirm(&mut self, cluster: &mut Cluster, producer: &Producer, placed: &[Placed]) -> Result<(), Failure> {
+        Fault::HandBackEndsEarly.exit_if_planted();
+        let (mut due, mut awaited) = (Vec::new(), std::mem::take(&mut self.awaited));
+        for Placed { partition, base_offset, .. } in placed {
+            let (producer_id, index) = (producer.id_in(partition), partition.1);
+            let origins = awaited.remove(partition).into_iter().flatten().zip(*base_offset..);
+            due.extend(origins.filter_map(|(origin, offset)| Some(Receipt { origin: origin?, producer_id, index, offset })));
+        }
+        // Even an empty record tells the next command that it need not wait.
+        let mut chunks = due.chunks(AT_ONCE).chain(due.is_empty().then_some(&[][..]));
+        chunks.try_for_each(|some| self.store(cluster, some).map(drop))
+    }
+
+    /// False if another command has stored something since this one began.
+    fn store(&mut self, cluster: &mut Cluster, receipts: &[Receipt]) -> Result<bool, Failure> {
+        let (value, mut placed) = (Some(receipts.iter().flat_map(Receipt::encode).collect()), Vec::new());
+        self.producer.push(&(TOPIC.to_owned(), 0), &NewRecord { value, timestamp: now_ms(), ..NewRecord::default() });
+        self.producer.flush(cluster, &mut placed).map_err(unusable)?;
+        self.end += 1;
+        Ok(placed.iter().all(|batch| batch.base_offset + 1 == self.end))
+    }
+}
+
+/// For an error of [`TOPIC`].
+pub(super) fn unusable(error: ClientError) -> Failure {
+    let next = "`coreline produce TOPIC -f json` sends the records of one topic without it";
+    Failure::Failed(format!("topic '{TOPIC}' keeps lost records from being sent twice: {error}; {next}"))
 }
 
 fn create(cluster: &mut Cluster, replicas: usize) -> Result<(), ClientError> {
@@ -313,14 +332,9 @@ mod tests {
     #[test]
     fn a_receipt_has_the_documented_form() {
         let content = content([None, Some(b"v")], [("h", Some(&b""[..]))].into_iter());
-        let receipt = Receipt { origin: origin(("id", 1, 2), 3, content), content, index: 4, offset: 5 };
-        let stored =
-            [&0x6672_a5b5_f0b2_e95c_u64.to_be_bytes()[..], &0x6da6_eea1_c282_7455_u64.to_be_bytes(), &[0, 0, 0, 4], &5_u64.to_be_bytes()]
-                .concat();
+        let receipt = Receipt { origin: origin(("id", 1, 2), 3, content), producer_id: 6, index: 4, offset: 5 };
+        let stored = [&0x6672_a5b5_f0b2_e95c_u64.to_be_bytes()[..], &6_u64.to_be_bytes(), &[0, 0, 0, 4], &5_u64.to_be_bytes()].concat();
         assert_eq!((Receipt::take(&mut &stored[..]), Receipt::take(&mut &stored[1..])), (Some(receipt), None));
         assert_eq!(receipt.encode(), stored);
-        let notice = Notice { producer_id: 6, from: 0 };
-        assert_eq!(receipt.of(notice).encode(), [&stored[..8], &6_i64.to_be_bytes(), &[0, 0, 0, 4], &(-2_i64).to_be_bytes()].concat());
-        assert_eq!((receipt.of(notice).notice(), Receipt { offset: -1, ..receipt }.notice()), (Some(notice), None));
     }
 }

@@ -191,14 +191,15 @@ impl Sender {
     }
 
     fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
-        let Described { mut record, mut topic, topic_id, partition, offset, timestamp, time_note, place } = described;
+        let Described { mut record, mut topic, topic_id, partition, offset, producer_id, timestamp, time_note, place } = described;
         let is_lost = topic_id.is_some() && self.target.topic.is_none();
         let mut receipt = None;
         if let Some(id) = topic_id.filter(|_| is_lost) {
             let Some(name) = self.homes.name_of(session, &id, topic.as_deref().unwrap_or_default())? else { return Ok(()) };
             if let (Some(index), Some(offset), Some(timestamp)) = (partition, offset, timestamp) {
                 record.timestamp = timestamp;
-                receipt = self.receipts(session)?.check(&mut session.cluster, (&id, (name.clone(), index), offset), &record)?;
+                let lost_at = (&*id, (name.clone(), index), offset);
+                receipt = self.receipts(session)?.check(&mut session.cluster, lost_at, (&record, producer_id.unwrap_or(-1)))?;
                 if receipt.is_none() {
                     return Ok(());
                 }
@@ -274,7 +275,7 @@ impl Sender {
         self.collected += 1;
         self.place = place;
         let partition = (topic, index);
-        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, &record, receipt));
+        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, receipt));
         let full = self.producer.push(&partition, &record);
         if is_large && bytes + OVERHEAD_BYTES > batch_bytes_max(session, &partition.0) {
             // The topic has taken it in a compressed batch. Every client reads gzip.
@@ -292,7 +293,8 @@ impl Sender {
             None => {
                 // The receipts are counted off from here on.
                 self.flush(session)?;
-                Receipts::open(&mut session.cluster).map_err(without_receipts)?
+                self.producer.make_idempotent(&mut session.cluster)?;
+                Receipts::open(&mut session.cluster).map_err(receipts::unusable)?
             }
         };
         Ok(self.receipts.insert(receipts))
@@ -347,7 +349,7 @@ impl Sender {
             None => (send(&mut self.producer, cluster, &mut placed), Ok(())),
             // No lost record is under way while others lack their receipts.
             Some(receipts) => match receipts.announce(cluster, &self.producer) {
-                Ok(()) => (self.producer.flush(cluster, &mut placed), receipts.confirm(cluster, &placed)),
+                Ok(()) => (self.producer.flush(cluster, &mut placed), receipts.confirm(cluster, &self.producer, &placed)),
                 failed => (Ok(()), failed),
             },
         };
@@ -370,7 +372,7 @@ impl Sender {
             }
             self.sent.placed.insert((row.topic.clone(), row.partition), row);
         }
-        stored.map_err(without_receipts)?;
+        stored?;
         Ok(result?)
     }
 
@@ -424,11 +426,6 @@ impl Sender {
         }
         said
     }
-}
-
-fn without_receipts(error: ClientError) -> Failure {
-    let next = "`coreline produce TOPIC -f json` sends the records of one topic without it";
-    Failure::Failed(format!("topic '{}' keeps lost records from being sent twice: {error}; {next}", receipts::TOPIC))
 }
 
 /// Number of partitions of a topic.
