@@ -114,16 +114,17 @@ impl Producer {
         (std::mem::replace(&mut self.producing.codec, codec), std::mem::replace(&mut self.producing.level, level))
     }
 
-    /// The producer id of this partition's batches; -1 if it is not idempotent.
-    pub fn id_in(&self, partition: &Partition) -> i64 {
-        self.sequences.get(partition).map(|sequence| sequence.identity).or(self.identity).map_or(-1, |(id, _)| id)
+    /// The producer id and the sequence number of this partition's next batch. The id is -1 if the producer is not idempotent.
+    pub fn next_in(&self, partition: &Partition) -> (i64, i32) {
+        let first = (self.identity.map_or(-1, |(id, _)| id), 0);
+        self.sequences.get(partition).map_or(first, |sequence| (sequence.identity.0, sequence.next))
     }
 
-    /// From now on it is idempotent and waits for all in-sync replicas. Nothing may be in flight.
-    pub fn make_idempotent(&mut self, cluster: &mut Cluster) -> Result<(), ClientError> {
-        if self.identity.is_none() {
-            (self.identity, self.producing.acks) = (Some(new_identity(cluster)?), -1);
-        }
+    /// From now on it is idempotent with this epoch, and waits for all in-sync replicas. Nothing may be in flight.
+    pub fn begin_epoch(&mut self, cluster: &mut Cluster, epoch: i16) -> Result<(), ClientError> {
+        let (id, _) = self.identity.map_or_else(|| new_identity(cluster), Ok)?;
+        (self.identity, self.producing.acks) = (Some((id, epoch)), -1);
+        self.sequences.clear();
         Ok(())
     }
 
@@ -252,7 +253,7 @@ impl Producer {
         if self.identity.is_none() || forgotten.is_empty() || forgotten.iter().any(is_hopeless) {
             return Ok(false);
         }
-        let identity = new_identity(cluster)?;
+        let identity = (new_identity(cluster)?.0, self.identity.map_or(0, |(_, epoch)| epoch));
         for partition in forgotten {
             let mut sequence = Sequence::of(identity);
             for batch in self.rounds.iter_mut().filter_map(|round| round.batches.get_mut(&partition)) {

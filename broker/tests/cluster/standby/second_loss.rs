@@ -195,8 +195,8 @@ fn a_hand_back_that_has_ended_before_or_after_its_batch_sends_each_record_once()
     assert_eq!(west.ok("consume other -e"), "common\nacross\nacross\nplain\nstray\n");
 }
 
-/// A live site and six lost records that differ only in their offsets, which are 1 to 6.
-fn equal_records() -> (Site, Vec<String>) {
+/// The old site, the live one, and six lost records that differ only in their offsets, which are 1 to 6.
+fn equal_records() -> (Site, Site, Vec<String>) {
     let (east, west) = (Site::start(1), Site::start(1));
     east.ok("produce t --create -v common");
     let follow = west.follow(&east, "");
@@ -206,12 +206,46 @@ fn equal_records() -> (Site, Vec<String>) {
     east.feed(&format!("produce t --no-idempotence --timestamp {}", coreline_reports::now_ms()), &"same\n".repeat(6)).ok();
     west.ok("produce t -v own");
     east.rejoin(&west).ok();
-    (west, east.lost().lines().map(|line| format!("{line}\n")).collect())
+    let lost = east.lost().lines().map(|line| format!("{line}\n")).collect();
+    (east, west, lost)
+}
+
+#[test]
+fn a_loss_during_a_hand_back_repeats_no_record_whichever_tails_come_first() {
+    for (has_records, has_receipts) in [(false, false), (true, false), (true, true)] {
+        let (east, west, lost) = equal_records();
+        let follow = has_records.then(|| east.follow(&west, "--recovery-point-interval 1h"));
+        follow.iter().for_each(|_| east.catch_up());
+        west.feed("produce -f json", &lost[..4].concat()).ok();
+        if has_records {
+            ["consume t -e", "consume __coreline-receipts -e -f %o"].into_iter().for_each(|line| east.agrees_with(&west, line));
+        }
+        // The standby then is as if the receipts had not arrived.
+        let are_receipts_late = has_records && !has_receipts;
+        if are_receipts_late {
+            west.ok("topic delete __coreline-receipts");
+            wait_until("the receipts to go", || !east.ok("topic list --internal").contains("receipts"));
+        }
+        drop(follow);
+        if are_receipts_late {
+            west.ok("topic undelete __coreline-receipts");
+        }
+        east.fail_over().ok();
+        assert_eq!(east.ok("consume t -e").matches("same").count(), if has_receipts { 4 } else { 0 });
+        west.rejoin(&east).ok();
+        assert_eq!(west.lost_values().len(), if has_receipts { 0 } else { 4 });
+        let mut tails = [east.lost(), west.lost()];
+        tails.rotate_left(usize::from(has_records));
+        for input in [tails[0].repeat(2), tails[1].clone()] {
+            east.feed("produce -f json", &input).ok();
+        }
+        assert_eq!(east.ok("consume t -e").matches("same").count(), 6, "{has_records} {has_receipts}");
+    }
 }
 
 #[test]
 fn a_record_is_not_taken_for_an_equal_one_that_was_handed_back_to_its_offset() {
-    let (west, lost) = equal_records();
+    let (_, west, lost) = equal_records();
     west.feed("produce -f json --acks 1", &lost[..3].concat()).ok();
     west.feed("produce -f json", &lost.concat()).fails(0, "3 records that the cluster has already");
     assert_eq!(west.ok("consume t -e").matches("same").count(), 6);
@@ -219,7 +253,7 @@ fn a_record_is_not_taken_for_an_equal_one_that_was_handed_back_to_its_offset() {
 
 #[test]
 fn a_hand_back_stops_if_another_one_has_begun() {
-    let (west, lost) = equal_records();
+    let (_, west, lost) = equal_records();
     let mut first = cli::command(CORELINE, west.address(), &["produce", "-f", "json"]).spawn().unwrap();
     let mut input = first.stdin.take().unwrap();
     input.write_all(lost[0].as_bytes()).unwrap();
@@ -235,7 +269,7 @@ fn a_hand_back_stops_if_another_one_has_begun() {
 
 #[test]
 fn nothing_is_handed_back_to_a_topic_whose_settings_are_hidden() {
-    let (west, lost) = equal_records();
+    let (_, west, lost) = equal_records();
     for line in ["acl mode report", "acl add ANONYMOUS --allow create,read,write --topic *", "acl add root --admin", "acl mode on --force"]
     {
         west.ok(line);

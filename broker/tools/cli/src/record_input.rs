@@ -7,6 +7,8 @@ use std::borrow::Cow;
 
 use coreline_schema::json::Raw;
 
+use coreline_reports::receipt::Writer;
+
 use crate::client::produce::NewRecord;
 use crate::coding;
 use crate::moment::{parse_time, zone_note};
@@ -29,8 +31,8 @@ pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
         given.set("partition").map(|index| index.text().parse().map_err(|_| wrong(index, "\"partition\"", "a whole number, such as 0")));
     let time = time(&given, now_ms)?;
     let offset = given.set("offset").filter(|_| topic_id.is_some()).and_then(|offset| offset.text().parse().ok()).filter(|at| *at >= 0);
-    let (partition, producer_id) = (partition.transpose()?, given.set("producer_id").and_then(|id| id.text().parse().ok()));
-    Ok(Described { record, topic, topic_id, partition, offset, producer_id, timestamp: time.ms, time_note: time.note, place: 0 })
+    let (partition, writer) = (partition.transpose()?, given.set("writer").and_then(|writer| Writer::parse(&writer.string()?)));
+    Ok(Described { record, topic, topic_id, partition, offset, writer, timestamp: time.ms, time_note: time.note, place: 0 })
 }
 
 #[derive(Default)]
@@ -192,7 +194,7 @@ const RECORD_FIELDS: &[&[&str]] = &[
     &["value_base64"],
     &["time"],
     &["offset"],
-    &["producer_id"],
+    &["writer"],
     &["timestamp_type", "tstype"],
     &["leader_epoch", "broker"],
     &["key_decoded"],

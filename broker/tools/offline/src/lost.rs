@@ -13,6 +13,7 @@ use coreline_client::records::fetched;
 use coreline_metadata::deleted::former_name;
 use coreline_metadata::image::is_coordinator_topic;
 use coreline_reports::failure::Failure;
+use coreline_reports::receipt::{self, CopyId, Receipt, Writer};
 use coreline_reports::record_json;
 use coreline_storage::data_dir::DataDir;
 use coreline_storage::data_dir::tails::{FIRST_WORDS, Tail};
@@ -50,6 +51,9 @@ type Outcomes = BTreeMap<i64, VecDeque<bool>>;
 /// The batches that a pass has read, by offset, leader epoch and checksum. Several files can have a batch, as after a resumed rejoin.
 type Seen = BTreeSet<(i64, i32, u32)>;
 
+/// What the lost receipts say.
+type Origins = BTreeMap<CopyId, u64>;
+
 /// What is said at the end.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Tally {
@@ -65,7 +69,7 @@ pub(crate) fn run(args: &Lost, node: &dyn NodeFiles) -> Result<(), Failure> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     let tally = print(args, |dir, found| node.read_metadata(dir, found), &mut out)?;
     out.flush()?;
-    eprintln!("{} records were printed.", tally.printed);
+    eprintln!("{} {} printed.", tally.printed, if tally.printed == 1 { "record was" } else { "records were" });
     if tally.aborted > 0 {
         eprintln!("{} records of aborted transactions were left out.", tally.aborted);
     }
@@ -97,7 +101,7 @@ fn print(args: &Lost, read_metadata: impl FnOnce(&DataDir, &mut Found), out: &mu
         Some(topic) => TailFile { topic: former_name(found.image.public_name(topic)).to_owned(), ..file },
         None => file,
     };
-    let mut tally = Tally::default();
+    let (mut tally, origins) = (Tally::default(), origins(&files));
     for of_partition in Vec::from_iter(files).chunk_by(|(one, _), (next, _)| (one.partition, one.kind) == (next.partition, next.kind)) {
         let (mut outcomes, mut seen) = (Outcomes::new(), Seen::new());
         let overlaps = |tail: &Tail| of_partition.iter().any(|(other, _)| other != tail && other.from < tail.end && tail.from < other.end);
@@ -114,7 +118,7 @@ fn print(args: &Lost, read_metadata: impl FnOnce(&DataDir, &mut Found), out: &mu
         for (tail, path) in of_partition {
             let seen = overlaps(tail).then_some(&mut seen);
             let damage = match TailFile::open(*tail, path).map(renamed) {
-                Ok(file) if args.wants(&file) => print_file(args, file, seen, &mut outcomes, &mut tally, out)?,
+                Ok(file) if args.wants(&file) => print_file(args, file, seen, (&mut outcomes, &origins), &mut tally, out)?,
                 Ok(_) => None,
                 Err(why) => Some(why),
             };
@@ -124,11 +128,23 @@ fn print(args: &Lost, read_metadata: impl FnOnce(&DataDir, &mut Found), out: &mu
     Ok(tally)
 }
 
+/// A copy whose receipt is damaged counts as a record of its own.
+fn origins(files: &BTreeMap<Tail, PathBuf>) -> Origins {
+    let (mut origins, mut scratch) = (Origins::new(), Vec::new());
+    let files = files.iter().filter_map(|(tail, path)| TailFile::open(*tail, path).ok());
+    for batch in files.filter(|file| file.topic == receipt::TOPIC).flatten().flatten() {
+        let records = validate::records(batch.header(), batch.bytes(), BATCH_BYTES_MAX, &mut scratch).into_iter().flatten();
+        let receipts = records.map_while(Result::ok).flat_map(|record| Receipt::all(record.value.unwrap_or_default()));
+        origins.extend(receipts.map(|receipt| (receipt.copy, receipt.origin)));
+    }
+    origins
+}
+
 impl Lost {
     fn wants(&self, file: &TailFile) -> bool {
         let (topic, id) = (&file.topic, file.tail.partition.topic);
-        // Coordinators alone write to internal topics.
-        self.topic.as_ref().map_or(!is_coordinator_topic(topic), |named| named == topic || *named == id.to_string())
+        let is_internal = is_coordinator_topic(topic) || topic == receipt::TOPIC;
+        self.topic.as_ref().map_or(!is_internal, |named| named == topic || *named == id.to_string())
     }
 }
 
@@ -157,7 +173,7 @@ fn print_file(
     args: &Lost,
     file: TailFile,
     seen: Option<&mut Seen>,
-    outcomes: &mut Outcomes,
+    (outcomes, origins): (&mut Outcomes, &Origins),
     tally: &mut Tally,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
@@ -195,7 +211,11 @@ fn print_file(
                 record_json::write(&fetched(header, &record, &topic, tail.partition.partition, offset), &mut line)
                     .map_err(Failure::Failed)?;
                 out.write_all(&line[..line.len() - "}\n".len()])?;
-                writeln!(out, r#","producer_id":{},"topic_id":"{}"}}"#, header.producer_id, tail.partition.topic)?;
+                let (producer_id, topic, index) = (header.producer_id, tail.partition.topic, tail.partition.partition);
+                let sequence = receipt::is_handed_back(header).then(|| header.base_sequence.wrapping_add(record.offset_delta));
+                let copy = sequence.map(|sequence| CopyId { producer_id, topic: receipt::tag(topic), index, sequence });
+                let writer = Writer { producer_id, sequence, origin: copy.and_then(|copy| origins.get(&copy).copied()) };
+                writeln!(out, r#","writer":"{writer}","topic_id":"{topic}"}}"#)?;
                 tally.printed += 1;
             }
         }

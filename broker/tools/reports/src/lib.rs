@@ -28,6 +28,7 @@ pub mod notes;
 pub mod pattern;
 pub mod quota;
 pub mod range;
+pub mod receipt;
 pub mod record_json;
 pub mod rights;
 pub mod schema;

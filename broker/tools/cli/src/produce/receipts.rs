@@ -7,15 +7,15 @@
 //! It stops if another command has written to the topic before its notices.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use bytes::Buf;
+use coreline_reports::receipt::{CopyId, Receipt, TOPIC, Writer, tag};
 use coreline_text::visible::harmless;
 use coreline_transfer::planted::Fault;
-use coreline_wire::ErrorCode;
 use coreline_wire::record::Compression;
+use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use sha2::{Digest, Sha256};
@@ -28,11 +28,14 @@ use crate::client::{ClientError, Cluster, Partition, To, named, text, topic_name
 use crate::failure::Failure;
 use crate::now_ms;
 
-/// It has one partition. `storage/FORMAT.md` describes its records.
-const TOPIC: &str = "__coreline-receipts";
-/// All receipts are read into memory, so the topic keeps those of about 19 million records.
-const SETTINGS: [(&str, &str); 4] =
-    [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "1073741824"), ("segment.bytes", "134217728")];
+/// All receipts are read into memory, so the topic keeps those of about 15 million records.
+const SETTINGS: [(&str, &str); 5] = [
+    ("compression.type", "producer"),
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "1073741824"),
+    ("segment.bytes", "134217728"),
+];
 const REPLICAS_MAX: usize = 3;
 /// Most receipts in one record.
 const AT_ONCE: usize = 8_192;
@@ -43,22 +46,21 @@ const WINDOW_RECORDS_MAX: usize = 4_096;
 /// The first bytes of a SHA-256.
 type Hash = [u8; 8];
 
-/// Says where a lost record was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Receipt {
-    /// Of the record and of the place at which it was lost.
-    origin: Hash,
-    /// Each command has one of its own.
-    producer_id: i64,
-    index: i32,
-    /// A notice has -1 minus the end of the partition before its batch.
-    offset: i64,
+/// What the receipt of a lost record will say of it.
+#[derive(Clone, Copy)]
+pub(super) struct Ticket {
+    origin: u64,
+    topic: u32,
 }
 
 /// See the module documentation.
 pub(super) struct Receipts {
     /// Those of earlier commands, by their origins. A notice is only here if its receipt is not.
     stored: Vec<Receipt>,
+    /// Their origins by producer id and copy, for the producers whose copies are in the input.
+    origins: BTreeMap<i64, BTreeMap<CopyId, u64>>,
+    /// The origins in the input so far.
+    seen: BTreeSet<u64>,
     /// The end of the topic, if only this command has written to it since it read those.
     end: i64,
     /// Until then an earlier command may still send the batches of its last notices.
@@ -67,8 +69,8 @@ pub(super) struct Receipts {
     searched: BTreeMap<(Partition, i64, i64), bool>,
     /// What was read last, by partition and by whether only committed records were.
     windows: BTreeMap<(Partition, bool), Window>,
-    /// For each record of the next batch its origin, if it is a lost one.
-    awaited: BTreeMap<Partition, Vec<Option<Hash>>>,
+    /// For each record of the next batch its ticket, if it is a lost one.
+    awaited: BTreeMap<Partition, Vec<Option<Ticket>>>,
     producer: Producer,
     /// The number of records that the cluster had already.
     pub(super) repeated: usize,
@@ -102,23 +104,8 @@ fn content_of(record: &NewRecord) -> Hash {
 }
 
 /// Two sites may have used the same leader epoch, so only the content tells their records apart.
-fn origin((topic_id, index, offset): (&str, i32, i64), timestamp: i64, content: Hash) -> Hash {
-    first_bytes(Sha256::new_with_prefix(format!("{topic_id} {index} {offset} {timestamp} ")).chain_update(content))
-}
-
-impl Receipt {
-    fn is_notice(&self) -> bool {
-        self.offset < 0
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        [&self.origin[..], &self.producer_id.to_be_bytes(), &self.index.to_be_bytes(), &self.offset.to_be_bytes()].concat()
-    }
-
-    fn take(bytes: &mut &[u8]) -> Option<Receipt> {
-        let (origin, producer_id) = (bytes.try_get_u64().ok()?.to_be_bytes(), bytes.try_get_i64().ok()?);
-        Some(Receipt { origin, producer_id, index: bytes.try_get_i32().ok()?, offset: bytes.try_get_i64().ok()? })
-    }
+fn origin((topic_id, index, offset): (TopicId, i32, i64), timestamp: i64, content: Hash) -> u64 {
+    u64::from_be_bytes(first_bytes(Sha256::new_with_prefix(format!("{topic_id} {index} {offset} {timestamp} ")).chain_update(content)))
 }
 
 impl Window {
@@ -177,7 +164,7 @@ fn has_batch(cluster: &mut Cluster, partition: &Partition, notice: Receipt, sett
         let (is_settled, mut is_found) = (now_ms() >= settled_ms, false);
         let end = log_end(cluster, partition)?;
         read(cluster, partition, -1 - notice.offset..end, |record| {
-            is_found = record.producer_id == notice.producer_id;
+            is_found = record.producer_id == notice.copy.producer_id;
             !is_found
         })?;
         if is_found || is_settled { Ok(is_found) } else { Err(unreadable(partition, "an earlier command may still write to it")) }
@@ -204,53 +191,73 @@ impl Receipts {
         let (partition, mut stored, mut noticed_ms) = ((TOPIC.to_owned(), 0), Vec::new(), None);
         let end = cluster.retry(|cluster| log_end(cluster, &partition))?;
         read(cluster, &partition, 0..end, |record| {
-            let (mut rest, before) = (record.value.unwrap_or_default(), stored.len());
-            stored.extend(std::iter::from_fn(|| Receipt::take(&mut rest)));
+            let before = stored.len();
+            stored.extend(Receipt::all(record.value.unwrap_or_default()));
             noticed_ms = stored.get(before).is_some_and(Receipt::is_notice).then_some(record.timestamp);
             true
         })?;
-        stored.sort_unstable_by_key(|receipt| (receipt.origin, receipt.producer_id, Reverse(receipt.offset)));
-        stored.dedup_by_key(|receipt| (receipt.origin, receipt.producer_id));
+        stored.sort_unstable_by_key(|receipt| (receipt.origin, receipt.copy.producer_id, Reverse(receipt.offset)));
+        stored.dedup_by_key(|receipt| (receipt.origin, receipt.copy.producer_id));
         let settled_ms = noticed_ms.map_or(0, |at_ms| at_ms.min(now_ms()) + i64::from(cluster.timeout_ms()));
         let producing = Producing { acks: -1, codec: Compression::None, level: None, idempotent: true, batch_bytes: 1 << 19 };
         let (producer, searched, windows, awaited) =
             (Producer::new(cluster, producing)?, BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Ok(Receipts { stored, end, settled_ms, searched, windows, awaited, producer, repeated: 0 })
+        Ok(Receipts {
+            stored,
+            origins: BTreeMap::new(),
+            seen: BTreeSet::new(),
+            end,
+            settled_ms,
+            searched,
+            windows,
+            awaited,
+            producer,
+            repeated: 0,
+        })
     }
 
-    /// The origin of a record that was at this offset of the topic with this id. `None` if the cluster has the record already.
+    /// The ticket of a record that was at this offset of the topic with this id. `None` if the cluster has the record already.
     pub(super) fn check(
         &mut self,
         cluster: &mut Cluster,
-        (id, partition, offset): (&str, Partition, i64),
-        (record, producer_id): (&NewRecord, i64),
-    ) -> Result<Option<Hash>, ClientError> {
-        let content = content_of(record);
-        let origin = origin((id, partition.1, offset), record.timestamp, content);
+        (id, partition, offset): (TopicId, Partition, i64),
+        (record, writer): (&NewRecord, Writer),
+    ) -> Result<Option<Ticket>, ClientError> {
+        let (content, topic, producer_id) = (content_of(record), tag(id), writer.producer_id);
+        let copy = writer.sequence.map(|sequence| CopyId { producer_id, topic, index: partition.1, sequence });
+        let earlier = writer.origin.or_else(|| self.origin_of(copy?));
+        let origin = earlier.unwrap_or_else(|| origin((id, partition.1, offset), record.timestamp, content));
         let at_offset = self.window(cluster, (partition.clone(), true), offset)?.records.get(&offset);
         let mut is_repeated = at_offset == Some(&(producer_id, record.timestamp, content));
+        is_repeated |= !self.seen.insert(origin);
         let later = &self.stored[self.stored.partition_point(|receipt| receipt.origin < origin)..];
         let mut receipts = Vec::from_iter(later.iter().copied().take_while(|receipt| receipt.origin == origin));
         // The search for a notice's batch may read the rest of the log.
         receipts.sort_unstable_by_key(Receipt::is_notice);
         for receipt in receipts {
-            is_repeated = is_repeated || self.holds(cluster, (partition.0.clone(), receipt.index), receipt)?;
+            is_repeated = is_repeated || self.holds(cluster, (partition.0.clone(), receipt.copy.index), receipt)?;
         }
         self.repeated += usize::from(is_repeated);
-        Ok((!is_repeated).then_some(origin))
+        Ok((!is_repeated).then_some(Ticket { origin, topic }))
+    }
+
+    fn origin_of(&mut self, copy: CopyId) -> Option<u64> {
+        let own = self.stored.iter().filter(|receipt| receipt.copy.producer_id == copy.producer_id);
+        let origins = self.origins.entry(copy.producer_id).or_insert_with(|| own.map(|receipt| (receipt.copy, receipt.origin)).collect());
+        origins.get(&copy).copied()
     }
 
     /// Whether the partition has the record of this receipt or notice, or has had it.
     fn holds(&mut self, cluster: &mut Cluster, partition: Partition, receipt: Receipt) -> Result<bool, ClientError> {
         if receipt.is_notice() {
-            return Ok(match self.searched.entry((partition.clone(), receipt.producer_id, receipt.offset)) {
+            return Ok(match self.searched.entry((partition.clone(), receipt.copy.producer_id, receipt.offset)) {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(open) => *open.insert(has_batch(cluster, &partition, receipt, self.settled_ms)?),
             });
         }
         // An open transaction may hide it from a reader of committed records.
         let window = self.window(cluster, (partition, false), receipt.offset)?;
-        Ok(receipt.offset < window.log_start || window.records.get(&receipt.offset).is_some_and(|at| at.0 == receipt.producer_id))
+        Ok(receipt.offset < window.log_start || window.records.get(&receipt.offset).is_some_and(|at| at.0 == receipt.copy.producer_id))
     }
 
     fn window(&mut self, cluster: &mut Cluster, of: (Partition, bool), offset: i64) -> Result<&Window, ClientError> {
@@ -261,18 +268,17 @@ impl Receipts {
         Ok(window)
     }
 
-    /// Comes for every record that is sent from now on. A lost one has an origin.
-    pub(super) fn expect(&mut self, partition: &Partition, origin: Option<Hash>) {
-        self.awaited.entry(partition.clone()).or_default().push(origin);
+    /// Comes for every record that is sent from now on. A lost one has a ticket.
+    pub(super) fn expect(&mut self, partition: &Partition, ticket: Option<Ticket>) {
+        self.awaited.entry(partition.clone()).or_default().push(ticket);
     }
 
     /// Stores the notices of the records that this producer is about to send. It has nothing in flight.
     pub(super) fn announce(&mut self, cluster: &mut Cluster, producer: &Producer) -> Result<(), Failure> {
         let (mut due, partitions) = (Vec::new(), Vec::from_iter(self.awaited.keys().cloned()));
         for (partition, end) in cluster.offsets_at(&partitions, LATEST, false)? {
-            let (producer_id, index, offset) = (producer.id_in(&partition), partition.1, -1 - end.offset);
-            let origins = self.awaited.get(&partition).into_iter().flatten().flatten();
-            due.extend(origins.map(|&origin| Receipt { origin, producer_id, index, offset }));
+            let tickets = self.awaited.get(&partition).map_or(&[][..], Vec::as_slice);
+            due.extend(receipts(tickets, partition.1, producer.next_in(&partition), |_| -1 - end.offset));
         }
         for some in due.chunks(AT_ONCE) {
             if !self.store(cluster, some)? {
@@ -286,10 +292,9 @@ impl Receipts {
     pub(super) fn confirm(&mut self, cluster: &mut Cluster, producer: &Producer, placed: &[Placed]) -> Result<(), Failure> {
         Fault::HandBackEndsEarly.exit_if_planted();
         let (mut due, mut awaited) = (Vec::new(), std::mem::take(&mut self.awaited));
-        for Placed { partition, base_offset, .. } in placed {
-            let (producer_id, index) = (producer.id_in(partition), partition.1);
-            let origins = awaited.remove(partition).into_iter().flatten().zip(*base_offset..);
-            due.extend(origins.filter_map(|(origin, offset)| Some(Receipt { origin: origin?, producer_id, index, offset })));
+        for Placed { partition, base_offset, records } in placed {
+            let (tickets, (producer_id, next)) = (awaited.remove(partition).unwrap_or_default(), producer.next_in(partition));
+            due.extend(receipts(&tickets, partition.1, (producer_id, next - records), |place| base_offset + i64::from(place)));
         }
         // Even an empty record tells the next command that it need not wait.
         let mut chunks = due.chunks(AT_ONCE).chain(due.is_empty().then_some(&[][..]));
@@ -306,10 +311,21 @@ impl Receipts {
     }
 }
 
+/// Those of a batch with this producer id and first sequence number. `offset` gets a record's place in the batch.
+fn receipts(tickets: &[Option<Ticket>], index: i32, (producer_id, first): (i64, i32), offset: impl Fn(i32) -> i64) -> Vec<Receipt> {
+    let receipt = |place, Ticket { origin, topic }| Receipt {
+        origin,
+        copy: CopyId { producer_id, topic, index, sequence: first + place },
+        offset: offset(place),
+    };
+    (0..).zip(tickets).filter_map(|(place, ticket)| Some(receipt(place, (*ticket)?))).collect()
+}
+
 /// For an error of [`TOPIC`].
 pub(super) fn unusable(error: ClientError) -> Failure {
-    let next = "`coreline produce TOPIC -f json` sends the records of one topic without it";
-    Failure::Failed(format!("topic '{TOPIC}' keeps lost records from being sent twice: {error}; {next}"))
+    let is_denied = matches!(error, ClientError::Kafka { code: ErrorCode::TopicAuthorizationFailed, .. });
+    let next = if is_denied { "; `coreline produce TOPIC -f json` sends the records of one topic without it" } else { "" };
+    Failure::Failed(format!("topic '{TOPIC}' keeps lost records from being sent twice: {error}{next}"))
 }
 
 fn create(cluster: &mut Cluster, replicas: usize) -> Result<(), ClientError> {
@@ -328,13 +344,10 @@ fn create(cluster: &mut Cluster, replicas: usize) -> Result<(), ClientError> {
 mod tests {
     use super::*;
 
-    /// Stored receipts must still match. The hashes were computed apart from this code, as `storage/FORMAT.md` says.
+    /// Stored receipts must still match. The hash was computed apart from this code, as `storage/FORMAT.md` says.
     #[test]
-    fn a_receipt_has_the_documented_form() {
+    fn an_origin_is_the_documented_hash() {
         let content = content([None, Some(b"v")], [("h", Some(&b""[..]))].into_iter());
-        let receipt = Receipt { origin: origin(("id", 1, 2), 3, content), producer_id: 6, index: 4, offset: 5 };
-        let stored = [&0x6672_a5b5_f0b2_e95c_u64.to_be_bytes()[..], &6_u64.to_be_bytes(), &[0, 0, 0, 4], &5_u64.to_be_bytes()].concat();
-        assert_eq!((Receipt::take(&mut &stored[..]), Receipt::take(&mut &stored[1..])), (Some(receipt), None));
-        assert_eq!(receipt.encode(), stored);
+        assert_eq!(origin((TopicId::ZERO, 1, 2), 3, content), 0x7688_99bd_961c_289e);
     }
 }

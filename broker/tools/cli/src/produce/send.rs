@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use coreline_reports::receipt::{self, Writer};
 use coreline_transfer::expiry::expired_before_ms;
 use coreline_transfer::settings;
+use coreline_wire::TopicId;
 use coreline_wire::record::Compression;
 use serde::{Serialize, Serializer};
 
@@ -191,16 +193,16 @@ impl Sender {
     }
 
     fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
-        let Described { mut record, mut topic, topic_id, partition, offset, producer_id, timestamp, time_note, place } = described;
+        let Described { mut record, mut topic, topic_id, partition, offset, writer, timestamp, time_note, place } = described;
         let is_lost = topic_id.is_some() && self.target.topic.is_none();
-        let mut receipt = None;
+        let mut ticket = None;
         if let Some(id) = topic_id.filter(|_| is_lost) {
             let Some(name) = self.homes.name_of(session, &id, topic.as_deref().unwrap_or_default())? else { return Ok(()) };
-            if let (Some(index), Some(offset), Some(timestamp)) = (partition, offset, timestamp) {
+            if let (Some(id), Some(index), Some(offset), Some(timestamp)) = (TopicId::parse(&id), partition, offset, timestamp) {
                 record.timestamp = timestamp;
-                let lost_at = (&*id, (name.clone(), index), offset);
-                receipt = self.receipts(session)?.check(&mut session.cluster, lost_at, (&record, producer_id.unwrap_or(-1)))?;
-                if receipt.is_none() {
+                let writer = writer.unwrap_or(Writer { producer_id: -1, sequence: None, origin: None });
+                ticket = self.receipts(session)?.check(&mut session.cluster, (id, (name.clone(), index), offset), (&record, writer))?;
+                if ticket.is_none() {
                     return Ok(());
                 }
             }
@@ -275,7 +277,7 @@ impl Sender {
         self.collected += 1;
         self.place = place;
         let partition = (topic, index);
-        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, receipt));
+        self.receipts.iter_mut().for_each(|receipts| receipts.expect(&partition, ticket));
         let full = self.producer.push(&partition, &record);
         if is_large && bytes + OVERHEAD_BYTES > batch_bytes_max(session, &partition.0) {
             // The topic has taken it in a compressed batch. Every client reads gzip.
@@ -293,7 +295,7 @@ impl Sender {
             None => {
                 // The receipts are counted off from here on.
                 self.flush(session)?;
-                self.producer.make_idempotent(&mut session.cluster)?;
+                self.producer.begin_epoch(&mut session.cluster, receipt::EPOCH)?;
                 Receipts::open(&mut session.cluster).map_err(receipts::unusable)?
             }
         };

@@ -2,6 +2,7 @@
 //!
 //! Each partition was copied at its own pace, so a commit after the recovery point may have reached only some of its partitions. A log is
 //! therefore cut at its first such commit, and what is open then is aborted. A log without one keeps all that was copied.
+//! So a log is cut at a batch of a hand-back that has come without its receipts, because the next hand-back would repeat it.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ use coreline_wire::{TopicId, TopicPartition};
 
 use super::cutback::{self, Cutback, Reader};
 use super::point::Point;
+use super::receipts::Receipted;
 use super::{Options, Report, Role, Step, fallback, site, upkeep};
 use crate::import::{self, Ending, Importer};
 use crate::migrate::memo::{self, Memo};
@@ -206,6 +208,8 @@ impl Plan {
         let fallbacks = point.as_ref().map_or(Ok(Vec::new()), |point| fallback::names(target, point))?;
         let ids = BTreeMap::from_iter(copies.iter().map(|copy| (copy.name.as_str(), copy.id)));
         point.iter_mut().for_each(|point| point.keep_only(|name| ids.get(name).copied()));
+        let of_receipts = copies.iter().zip(&logs).find(|(copy, _)| copy.name == coreline_reports::receipt::TOPIC);
+        let mut receipted = Receipted::new(of_receipts.and_then(|(_, logs)| logs.first()).map_or(0..0, |log| log.start..log.end));
         let (mut cutbacks, mut short, mut warnings) =
             (Vec::new(), Vec::new(), Vec::from_iter(fallbacks.iter().map(|name| falling_back(name))));
         for (copy, logs) in copies.iter().zip(logs).filter(|(copy, _)| goes_back(copy, point.as_ref()) && !fallbacks.contains(&copy.name)) {
@@ -214,7 +218,7 @@ impl Plan {
                 // A partition that is newer than the point has no commit from before it.
                 let whole_to = point.ends.get(&copy.name).and_then(|(_, ends)| ends.get(index as usize)).copied().unwrap_or(0);
                 short.extend((log.end < whole_to).then_some(&copy.name));
-                cutbacks.extend(first_commit(target, copy, index, log, whole_to)?);
+                cutbacks.extend(first_commit(target, (copy, index), log, whole_to, &mut receipted)?);
             }
         }
         if point.is_none() && copies.iter().any(is_copied) && !copies.iter().any(is_only_locked) {
@@ -268,12 +272,19 @@ fn goes_back(topic: &ClosedTopic, point: Option<&Point>) -> bool {
     is_copied(topic) || !is_only_locked(topic) && point.is_some_and(|point| point.has(&topic.name, topic.id))
 }
 
-/// The end of a log from its first commit at or after this offset.
-fn first_commit(target: &mut Cluster, copy: &ClosedTopic, index: i32, log: LogState, from: i64) -> Outcome<Option<Cutback>> {
+/// The end of a log from its first commit, or hand-back without receipts, at or after this offset.
+fn first_commit(
+    target: &mut Cluster,
+    (copy, index): (&ClosedTopic, i32),
+    log: LogState,
+    from: i64,
+    receipted: &mut Receipted,
+) -> Outcome<Option<Cutback>> {
     let partition = (copy.name.clone(), index);
     let mut reader = Reader::new(&partition, from.max(log.start), log.end);
     while let Some((header, bytes)) = reader.next(target).on_target()? {
-        if EndTransactionMarker::of_batch(&header, &bytes).is_some_and(|marker| marker.committed) {
+        let is_commit = EndTransactionMarker::of_batch(&header, &bytes).is_some_and(|marker| marker.committed);
+        if is_commit || receipted.lacks(target, (copy.id, index), &header).on_target()? {
             let (address, cut) = (
                 TopicPartition { topic: copy.id, partition: index },
                 Cut { offset: header.base_offset, last_epoch: log.last_epoch.max(0) },

@@ -20,6 +20,7 @@ mod failover;
 mod fallback;
 mod follow;
 mod point;
+mod receipts;
 mod rejoin;
 mod site;
 mod switch;
