@@ -232,7 +232,7 @@ fn a_loss_during_a_hand_back_repeats_no_record_whichever_tails_come_first() {
         }
         east.fail_over().ok();
         assert_eq!(east.ok("consume t -e").matches("same").count(), if has_receipts { 4 } else { 0 });
-        west.rejoin(&east).ok();
+        assert_eq!(west.rejoin(&east).ok().contains("has 4 records"), !has_receipts);
         assert_eq!(west.lost_values().len(), if has_receipts { 0 } else { 4 });
         let mut tails = [east.lost(), west.lost()];
         tails.rotate_left(usize::from(has_records));

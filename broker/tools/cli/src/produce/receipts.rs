@@ -159,7 +159,9 @@ fn has_batch(cluster: &mut Cluster, partition: &Partition, notice: Receipt, sett
     if !exists(cluster, partition)? {
         return Ok(false);
     }
-    note!("looking in {} for the last batch of an earlier command", harmless(&named(partition)));
+    if now_ms() < settled_ms {
+        note!("an earlier command has ended without its last receipts; waiting for its batch in {}", harmless(&named(partition)));
+    }
     cluster.retry(|cluster| {
         let (is_settled, mut is_found) = (now_ms() >= settled_ms, false);
         let end = log_end(cluster, partition)?;

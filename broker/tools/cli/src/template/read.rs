@@ -6,6 +6,7 @@
 
 use std::io::Read;
 
+use coreline_reports::receipt::Writer;
 use coreline_text::encoding::MARK;
 
 use crate::client::produce::NewRecord;
@@ -27,7 +28,7 @@ pub(crate) struct Described {
     pub(crate) partition: Option<i32>,
     /// Where it was. Only a record with a topic id has it.
     pub(crate) offset: Option<i64>,
-    pub(crate) writer: Option<coreline_reports::receipt::Writer>,
+    pub(crate) writer: Option<Writer>,
     pub(crate) timestamp: Option<i64>,
     /// What the user should know if that timestamp is used.
     pub(crate) time_note: Option<&'static str>,

@@ -8,6 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use coreline_client::batches::Position;
 use coreline_client::{ClientError, Cluster, Partition, named};
+use coreline_reports::receipt;
 use coreline_text::figures::count;
 use coreline_wire::message::import::{ClosedTopic, Control, Run};
 use coreline_wire::message::standby::{Cut, Request, TailKind};
@@ -120,7 +121,9 @@ pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], kind: TailKind) -> Ou
     let Some(keeper) = brokers.first() else {
         return Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target();
     };
-    let records = all.iter().map(|one| one.keep(standby, keeper.id, kind)).sum::<Result<u64, _>>().on_target()?;
+    // `coreline log lost` reads receipts, but does not print them.
+    let printed = |one: &Cutback| one.keep(standby, keeper.id, kind).map(|kept| if one.partition.0 == receipt::TOPIC { 0 } else { kept });
+    let records = all.iter().map(printed).sum::<Result<u64, _>>().on_target()?;
     let place = format!("lost/tails/ of node {} ({})", keeper.id, keeper.host);
     let how = match kind {
         TailKind::Promotion => {

@@ -10,8 +10,8 @@ use coreline_client::metadata::Topics;
 use coreline_client::{Cluster, Settings};
 use coreline_health::health::copies::show_age;
 use coreline_registry::Mode;
-use coreline_reports::now_ms;
 use coreline_reports::schema::contents::Contents;
+use coreline_reports::{now_ms, receipt};
 use coreline_text::dates::show_time;
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
@@ -208,7 +208,7 @@ impl Plan {
         let fallbacks = point.as_ref().map_or(Ok(Vec::new()), |point| fallback::names(target, point))?;
         let ids = BTreeMap::from_iter(copies.iter().map(|copy| (copy.name.as_str(), copy.id)));
         point.iter_mut().for_each(|point| point.keep_only(|name| ids.get(name).copied()));
-        let of_receipts = copies.iter().zip(&logs).find(|(copy, _)| copy.name == coreline_reports::receipt::TOPIC);
+        let of_receipts = copies.iter().zip(&logs).find(|(copy, _)| copy.name == receipt::TOPIC);
         let mut receipted = Receipted::new(of_receipts.and_then(|(_, logs)| logs.first()).map_or(0..0, |log| log.start..log.end));
         let (mut cutbacks, mut short, mut warnings) =
             (Vec::new(), Vec::new(), Vec::from_iter(fallbacks.iter().map(|name| falling_back(name))));
@@ -221,7 +221,7 @@ impl Plan {
                 cutbacks.extend(first_commit(target, (copy, index), log, whole_to, &mut receipted)?);
             }
         }
-        if point.is_none() && copies.iter().any(is_copied) && !copies.iter().any(is_only_locked) {
+        if point.is_none() && (copies.is_empty() || copies.iter().any(is_copied)) && !copies.iter().any(is_only_locked) {
             warnings.push("the first copy has not ended, so records are missing, and transactions may be here in part".to_owned());
         }
         short.dedup();
