@@ -2,7 +2,7 @@
 //!
 //! Each partition was copied at its own pace, so a commit after the recovery point may have reached only some of its partitions. A log is
 //! therefore cut at its first such commit, and what is open then is aborted. A log without one keeps all that was copied.
-//! So a log is cut at a batch of a hand-back that has come without its receipts, because the next hand-back would repeat it.
+//! A batch of a hand-back that has come without its receipts counts as a commit, because the next hand-back would repeat it.
 
 use std::collections::BTreeMap;
 
