@@ -5,6 +5,7 @@ import contextlib
 import json
 import math
 import os
+import shutil
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -100,7 +101,7 @@ def measure(stage: Stage, node: Server) -> Trial:
     node.until("the cordon", lambda: any(disk["cordoned"] for disk in disks()))
     stage.create_topic(node, TOPIC, PARTITIONS)
     acknowledged = fill(stage, node, paths[0])
-    before = [used_bytes(path) for path in paths]
+    before = [shutil.disk_usage(path).used for path in paths]
     # The logs are equally large, and the second disk shows what one without any uses.
     log_bytes = (before[0] - before[1]) / PARTITIONS
     least_moves = math.ceil((before[0] - EVEN * mean(before)) / log_bytes)
@@ -110,7 +111,7 @@ def measure(stage: Stage, node: Server) -> Trial:
         stage.ask(node, "config", "set", "broker", "all", "balance.mode=all")
         began, even_after = time.monotonic(), math.inf
         while (windows := (time.monotonic() - began) / WINDOW_S) < EVEN_WINDOWS:
-            used = [used_bytes(path) for path in paths]
+            used = [shutil.disk_usage(path).used for path in paths]
             even_after = min(even_after, windows) if max(used) <= EVEN * mean(used) else math.inf
             time.sleep(1)
         moves = status()["moves"]
@@ -130,13 +131,8 @@ def fill(stage: Stage, node: Server, path: str) -> int:
     """Returns the number of acknowledged records."""
     options = [f"--rate={FILL_RECORDS_PER_S}", "--duration=2", "--warmup=0"]
     options += ["--set=producers.acks=all", "--set=producers.idempotent=true"]
-    space, records = os.statvfs(path), 0
-    while used_bytes(path) < FILLED * space.f_blocks * space.f_frsize:
+    space, records = shutil.disk_usage(path), 0
+    while shutil.disk_usage(path).used < FILLED * (space.used + space.free):
         result = load.produce(stage, node, TOPIC, "produce-only", *options)
         records += result["delivery"]["acked"]
     return records
-
-
-def used_bytes(path: str) -> int:
-    space = os.statvfs(path)
-    return (space.f_blocks - space.f_bavail) * space.f_frsize

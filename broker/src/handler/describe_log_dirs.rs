@@ -15,12 +15,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 use coreline_dataplane::error::HandlerError;
 use coreline_dataplane::partition::messages::{LogSize, PartitionReply, PartitionRequest};
 use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
-use coreline_dataplane::runtime::blocking::{Volume, volume};
+use coreline_dataplane::runtime::blocking::volume;
 use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::shard::{Shard, ask, route};
 use coreline_metadata::MetadataImage;
 use coreline_metadata::deleted::former_name;
 use coreline_storage::disks::{self, Trouble};
+use coreline_storage::io::DiskSpace;
 use coreline_wire::TopicPartition;
 use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
@@ -73,10 +74,10 @@ fn encode_cordoned(response: &DescribeLogDirsResponse, dirs: &[Arc<disks::Volume
 }
 
 /// `None` if the directory does not work.
-async fn size_of(shard: &Shard, dir: &disks::Volume) -> Option<Volume> {
+async fn size_of(shard: &Shard, dir: &disks::Volume) -> Option<DiskSpace> {
     if shard.disks.are_several() {
         // The last look will do, because one disk that hangs must not hold up the answer.
-        return (dir.trouble() <= Some(Trouble::Full)).then(|| Volume { total: dir.space().total, usable: dir.space().free });
+        return (dir.trouble() <= Some(Trouble::Full)).then(|| dir.space());
     }
     let found = volume(dir.dir.root().to_owned()).await;
     found
@@ -117,7 +118,7 @@ async fn sizes(shard: &Rc<Shard>, asked: &[Asked]) -> Result<Vec<Option<LogSize>
     Ok(sizes)
 }
 
-fn answer((disk, dir): (usize, String), asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<Volume>) -> DescribeLogDirsResult {
+fn answer((disk, dir): (usize, String), asked: &[Asked], sizes: &[Option<LogSize>], volume: Option<DiskSpace>) -> DescribeLogDirsResult {
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for ((name, partition), size) in asked.iter().zip(sizes) {
         let (bytes, lag, is_future) = match size {
@@ -140,7 +141,7 @@ fn answer((disk, dir): (usize, String), asked: &[Asked], sizes: &[Option<LogSize
     let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
     let result = DescribeLogDirsResult::default().with_log_dir(dir.into()).with_topics(topics);
     match volume {
-        Some(volume) => result.with_total_bytes(bytes(volume.total)).with_usable_bytes(bytes(volume.usable)),
+        Some(volume) => result.with_total_bytes(bytes(volume.total)).with_usable_bytes(bytes(volume.free)),
         // Like Kafka, return -1 for both sizes and omit the rest.
         None => result.with_error_code(ErrorCode::KafkaStorageError.code()).with_topics(Vec::new()),
     }
@@ -178,7 +179,7 @@ mod tests {
         let image = World::with_topics(&["a", "b"]).image;
         let asked = asked(&image, &request(None));
         let size = |bytes| Some(LogSize { bytes, offset_lag: 3, disk: 0, future: None });
-        let result = answer((0, "/data".into()), &asked, &[size(5), None, None, size(7)], Some(Volume { total: 100, usable: 60 }));
+        let result = answer((0, "/data".into()), &asked, &[size(5), None, None, size(7)], Some(DiskSpace { total: 100, free: 60 }));
         let response = DescribeLogDirsResponse::default().with_results(vec![result.clone()]);
         let sizes: Vec<_> = result.topics.iter().map(|t| (t.name.to_string(), t.partitions[0].partition_size)).collect();
         assert_eq!(sizes, [("a".to_string(), 5), ("b".to_string(), 7)]);

@@ -388,8 +388,8 @@ impl Disk for DirectDisk {
             let found = nix::sys::statvfs::fstatvfs(&*root)?;
             // Without free inodes no file can be created. Some file systems do not count inodes.
             let has_inodes = found.files() == 0 || found.files_available() > 0;
-            let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-            Ok(DiskSpace { free: if has_inodes { bytes(found.blocks_available()) } else { 0 }, total: bytes(found.blocks()) })
+            let space = DiskSpace::of(&found);
+            Ok(if has_inodes { space } else { DiskSpace { free: 0, ..space } })
         };
         self.0.calls.blocking(IoOp::List, &self.0.probe.root, look).await
     }

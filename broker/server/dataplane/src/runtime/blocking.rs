@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coreline_storage::io::DiskSpace;
 use nix::sys::uio::pread;
 
 use crate::runtime::{clock, simulation, task_queue};
@@ -49,24 +50,10 @@ pub async fn read_range(file: Arc<dyn SendSource>, position: u64, len: u32) -> i
     .await
 }
 
-/// The file system that a directory is on, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Volume {
-    /// Total size.
-    pub total: u64,
-    /// Space that this process can still use.
-    pub usable: u64,
-}
-
 /// Reads the size of a directory's file system.
-pub async fn volume(dir: PathBuf) -> io::Result<Volume> {
+pub async fn volume(dir: PathBuf) -> io::Result<DiskSpace> {
     if simulation::is_running() {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    coreline_reactor::spawn_blocking(move || {
-        let found = nix::sys::statvfs::statvfs(&dir)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-        Ok(Volume { total: bytes(found.blocks()), usable: bytes(found.blocks_available()) })
-    })
-    .await
+    coreline_reactor::spawn_blocking(move || Ok(DiskSpace::of(&nix::sys::statvfs::statvfs(&dir)?))).await
 }
