@@ -216,6 +216,28 @@ fn a_retry_after_an_undelete_is_stored_once_although_a_later_batch_comes_first()
 }
 
 #[test]
+fn a_topic_that_takes_over_a_name_lets_no_batch_overtake_one_that_the_other_topic_got() {
+    let data = dir();
+    let broker = start(&data, "2", &["auto.create.topics.enable=false"]);
+    let mut client = broker.connect();
+    create(&mut client, "t", 2);
+    let mut send = |partition, batch| produce(&mut client, &request("t", partition, batch));
+    // The first partition knows the producer, and the second one has only a record of another.
+    assert_eq!(send(0, idempotent(0)), ErrorCode::None);
+    assert_eq!(produce(&mut broker.connect(), &one_record("t", 1)), ErrorCode::None);
+    for line in ["topic delete t", "topic create t -p 2", "topic undelete t --replace"] {
+        run(&broker, line);
+    }
+    for partition in [0, 1] {
+        let answers = [8, 9, 7, 8, 9].map(|sequence| send(partition, idempotent(sequence)));
+        assert_eq!(answers[..2], [ErrorCode::NotEnoughReplicas; 2], "in partition {partition}");
+        assert_eq!(answers[2..], [ErrorCode::None; 3], "in partition {partition}");
+    }
+    assert_eq!([0, 1].map(|partition| end_of(&mut client, "t", partition)), [4, 4]);
+    broker.stop();
+}
+
+#[test]
 fn a_new_log_waits_for_sequence_0_and_a_producer_outlives_its_topic() {
     let data = dir();
     let broker = start(&data, "1", &[]);

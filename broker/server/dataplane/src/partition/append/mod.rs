@@ -36,7 +36,7 @@ use crate::partition::messages::{Acks, Appender, Produced};
 use crate::purgatory::Watermark;
 use crate::runtime::clock;
 use crate::time::{self, monotonic_us};
-use refusals::{BatchIdentity, FirstBatch, Topic};
+use refusals::{BatchIdentity, Earlier, FirstBatch, Topic};
 
 /// A batch that is in the log but not yet acknowledged.
 #[derive(Clone, Copy)]
@@ -250,7 +250,8 @@ pub(super) fn append<D: Disk>(
             }
         }
     }
-    if partition.has_past() {
+    let has_past = partition.has_past();
+    if has_past {
         // At a gap the log would forget the producer's batches, and then store a retry of one again.
         let known = partition.log.producer(ProducerId::new(batch.header().producer_id));
         if known.is_some_and(|known| known.last_sequence >= 0 && batch.header().base_sequence > known.last_sequence.saturating_add(1)) {
@@ -276,7 +277,7 @@ pub(super) fn append<D: Disk>(
     let context = AppendContext { now_ms, leader_epoch: partition.leader_epoch(), origin };
     let committed = partition.high_watermark.get();
     // Nearly always the log has records and nothing was refused lately, which saves looking up the producer.
-    let may_overtake = origin == AppendOrigin::Client && (committed == Offset::ZERO || partitions.refused.has_recent(began_us));
+    let may_overtake = origin == AppendOrigin::Client && (committed == Offset::ZERO || has_past || partitions.refused.has_recent(began_us));
     let first = if may_overtake { check_first_batch(partitions, partition, batch, began_us)? } else { None };
     if acks == Acks::Leader && partitions.replicator().is_some() {
         partition.note_lone_end(partition.log.log_end_offset().next());
@@ -356,12 +357,19 @@ fn check_order<D: Disk>(
     is_gap: bool,
 ) -> Result<FirstBatch, Produced> {
     let (header, log) = (batch.header(), &partition.log);
+    let earlier = if log.log_end_offset() == Offset::ZERO {
+        Earlier::AnyNode
+    } else if partition.has_past() || !partitions.image().deletions_of(&partition.topic).is_empty() {
+        Earlier::OtherTopic
+    } else {
+        Earlier::Here
+    };
     let first = FirstBatch {
         identity: BatchIdentity::of(batch.bytes()),
         topic: [Topic::Id(partition.id.topic), Topic::named(partition.topic.as_bytes())],
         partition: partition.id.partition,
         arrived_us,
-        is_log_new: log.log_end_offset() == Offset::ZERO,
+        earlier,
         is_gap,
     };
     if partitions.refused.holds_back(&first, monotonic_us()) {

@@ -4,6 +4,7 @@
 //! batch is refused and its second is stored, the first can never follow. This table has the lowest refused sequence of each producer and
 //! partition. It is the node's, because the two batches may end on different shards. Time is an argument.
 //! A known producer's batch after such a refusal is held back too, so that the producer does not take the gap for a loss.
+//! Where the earlier batch may have gone elsewhere, the later one is refused at first, so that the producer sends both again in order.
 //!
 //! Its lock is taken for refusals, and while there are recent ones for the first batch of a producer in a log.
 
@@ -76,8 +77,8 @@ struct Refusal {
     lowest_sequence: i32,
     /// When that sequence was last refused.
     at_us: u64,
-    /// When a log without records first refused this producer.
-    new_log_since_us: Option<u64>,
+    /// When the log first refused this producer because of [`Earlier`].
+    first_held_us: Option<u64>,
     /// The lowest sequence that it has lately held back, and since when.
     held: Option<(i32, u64)>,
     /// The cause lay with the node, and not in damaged bytes. Only that explains a gap of a known producer.
@@ -120,10 +121,20 @@ pub(in crate::partition) struct FirstBatch {
     pub(in crate::partition) topic: [Topic; 2],
     pub(in crate::partition) partition: i32,
     pub(in crate::partition) arrived_us: u64,
-    /// The log has never had records.
-    pub(in crate::partition) is_log_new: bool,
+    pub(in crate::partition) earlier: Earlier,
     /// The log knows its producer, and has found a gap.
     pub(in crate::partition) is_gap: bool,
+}
+
+/// Where an earlier batch of the producer may have been refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::partition) enum Earlier {
+    /// Only here, so the table has it.
+    Here,
+    /// By another topic that had the name. librdkafka reports it as stored if the next batch in flight is.
+    OtherTopic,
+    /// By any node, because the log has never had records.
+    AnyNode,
 }
 
 impl RefusedBatches {
@@ -157,14 +168,14 @@ impl RefusedBatches {
         if holds.contains(&true) {
             return true;
         }
-        if !batch.is_log_new || sequence == 0 {
+        if batch.earlier == Earlier::Here || sequence == 0 {
             return false;
         }
-        let known_us = generations.get(&keys[0]).and_then(|refusal| refusal.new_log_since_us);
+        let known_us = generations.get(&keys[0]).and_then(|refusal| refusal.first_held_us);
         if known_us.is_none() {
-            self.note_in(&mut generations, keys[0], sequence, now_us).new_log_since_us = Some(now_us);
+            self.note_in(&mut generations, keys[0], sequence, now_us).first_held_us = Some(now_us);
         }
-        known_us.is_none_or(|since_us| now_us < since_us + NEW_LOG_HOLDS_FOR_US)
+        known_us.is_none_or(|since_us| batch.earlier == Earlier::AnyNode && now_us < since_us + NEW_LOG_HOLDS_FOR_US)
     }
 
     /// The log has taken this batch, and checks the producer's sequences itself from now on.
@@ -182,8 +193,8 @@ impl RefusedBatches {
         let refusal = match known {
             Some(known) if known.lowest_sequence < sequence => known,
             _ => {
-                let new_log_since_us = known.and_then(|known| known.new_log_since_us);
-                Refusal { lowest_sequence: sequence, at_us: now_us, new_log_since_us, held: None, is_of_node: false }
+                let first_held_us = known.and_then(|known| known.first_held_us);
+                Refusal { lowest_sequence: sequence, at_us: now_us, first_held_us, held: None, is_of_node: false }
             }
         };
         if generations.newer.len() >= GENERATION_MAX || now_us >= generations.newer_since_us + HOLDS_FOR_US {
@@ -223,7 +234,7 @@ mod tests {
     }
 
     fn batch(identity: BatchIdentity, arrived_us: u64) -> FirstBatch {
-        FirstBatch { identity, topic: [BY_ID, Topic::named(b"orders")], partition: 3, arrived_us, is_log_new: false, is_gap: false }
+        FirstBatch { identity, topic: [BY_ID, Topic::named(b"orders")], partition: 3, arrived_us, earlier: Earlier::Here, is_gap: false }
     }
 
     #[test]
@@ -275,7 +286,7 @@ mod tests {
     fn a_new_log_takes_a_sequence_above_0_only_when_the_producer_insists_on_it() {
         let refused = RefusedBatches::default();
         let holds = |sequence, now_us| {
-            let is_held = refused.holds_back(&FirstBatch { is_log_new: true, ..batch(identity(1, 0, sequence), now_us) }, now_us);
+            let is_held = refused.holds_back(&FirstBatch { earlier: Earlier::AnyNode, ..batch(identity(1, 0, sequence), now_us) }, now_us);
             if is_held {
                 refused.note(identity(1, 0, sequence), BY_ID, 3, now_us);
             }
