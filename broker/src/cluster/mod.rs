@@ -103,7 +103,7 @@ pub struct Node<D: Disk> {
     /// On the leader while entries wait: the number of committed ones, and since when.
     uncommitted: Cell<Option<(u64, Instant)>>,
     /// The settings for verdicts, with the entry and the shard's generation that they are of.
-    probation_settings: Cell<Option<((u64, u64), sick::rules::ProbationSettings)>>,
+    probation_settings: Cell<Option<((u64, u64), sick::probation::ProbationSettings)>>,
     /// A verdict that is being carried out holds a clone.
     ruling: Rc<()>,
     /// Only on the leader.

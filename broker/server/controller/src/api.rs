@@ -239,7 +239,7 @@ pub enum ControllerRequest {
         report: String,
     },
     /// Note a verdict on a node, or forget the last one. Only the quorum's leader submits it. The answer is `Maintained`.
-    Judge(super::probation::Ruling),
+    Judge(super::set_aside::Ruling),
     /// Delete topics and keep them, bring one back, or remove kept ones.
     Deletion(super::deletion::DeletionRequest),
     /// Begin, widen or end the slack of partitions, on behalf of their leader. The answer is `AlterPartitions`.

@@ -86,7 +86,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
         ControllerRequest::FinishUpgrade { upgraded } => {
             Decision { records: features::after_upgrade(image, upgraded), answer: ControllerResponse::Maintained }
         }
-        ControllerRequest::Judge(ruling) => super::probation::judge(image, ruling),
+        ControllerRequest::Judge(ruling) => super::set_aside::judge(image, ruling),
         ControllerRequest::HandOver { leader, ready } => handover::hand_over(image, *leader, ready),
         ControllerRequest::Repair(overdue) => repair::repair(image, overdue, &env.limits.room).map(ControllerResponse::Repair),
         ControllerRequest::Balance(moves) => balance::balance(image, moves, &env.limits.room).map(ControllerResponse::Balanced),

@@ -20,7 +20,7 @@ pub(super) fn hand_over(image: &MetadataImage, leader: BrokerId, ready: &[Handov
         if changes.get(asked.partition).is_some_and(|now| now.leader == leader && now.partition_epoch == asked.partition_epoch) {
             changes.edit(asked.partition, |state| {
                 state.hand_over();
-                super::probation::release_followers(image, state);
+                super::set_aside::release_followers(image, state);
             });
         }
     }

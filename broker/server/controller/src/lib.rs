@@ -3,7 +3,7 @@
 //! `api` has the requests and answers. `decide` and the files it calls are pure functions of image, request, limits and randomness.
 //! The broker's `controller/driver.rs` runs them on the metadata shard, and every shard sends its requests through `client`.
 //!
-//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `elect_leaders`, `handover`, `probation`, `reassign`, `repair`, `balance` and
+//! In a cluster, `registration`, `liveness`, `isr`, `disks`, `elect_leaders`, `handover`, `set_aside`, `reassign`, `repair`, `balance` and
 //! `maintain` change partitions. They all do so through `changes`, by the rules of `replica_state`.
 
 #[cfg(test)]
@@ -49,9 +49,6 @@ mod node_tests;
 pub mod on_behalf;
 pub mod partitions;
 pub mod placement;
-mod probation;
-#[cfg(test)]
-mod probation_tests;
 pub mod producer_id;
 #[cfg(test)]
 mod rack_tests;
@@ -72,6 +69,9 @@ pub mod security_acls;
 mod security_groups;
 pub mod security_tokens;
 pub mod security_users;
+mod set_aside;
+#[cfg(test)]
+mod set_aside_tests;
 pub mod shard_moves;
 #[cfg(test)]
 mod slack_tests;
@@ -89,5 +89,5 @@ pub use api::{
 };
 pub use client::{ControllerClient, ControllerTransport};
 pub use decision::{ConfigValidator, ControllerLimits, Randomness};
-pub use probation::Ruling;
 pub use registration::ousted_member;
+pub use set_aside::Ruling;

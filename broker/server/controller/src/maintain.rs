@@ -40,7 +40,7 @@ pub(super) fn maintain(
         }
         move_leaders(&mut changes, steady, limits.leaders_return);
         avoid_bad_disks(&mut changes);
-        super::probation::relieve_all(&mut changes, None);
+        super::set_aside::relieve_all(&mut changes, None);
         spare_full_disks(&mut changes, &leaving, &limits.room);
         move_replicas(&mut changes, &leaving, limits);
         records = super::former::forget_settled(image);

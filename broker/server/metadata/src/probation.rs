@@ -1,6 +1,6 @@
 //! The controller's verdict on a sick node as the metadata keep it, and the ISRs that can spare such a node. Pure.
 //!
-//! It is a setting of the node, which earlier releases carry along unread. `cluster/sick/rules.rs` of the broker finds the verdicts.
+//! It is a setting of the node, which earlier releases carry along unread. `cluster/sick/probation.rs` of the broker finds the verdicts.
 
 use std::fmt;
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use coreline_wire::ids::BrokerId;
 
 use super::absences::Absences;
+use crate::cluster::sick::probation::ProbationState;
 use crate::cluster::sick::report::Evidence;
-use crate::cluster::sick::rules::ProbationState;
 
 /// A node that is live and has room for this long gets its preferred partitions back.
 const STEADY_AFTER: Duration = Duration::from_secs(30);

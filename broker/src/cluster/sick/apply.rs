@@ -1,4 +1,4 @@
-//! Carries out the verdicts of `rules.rs` on the quorum's leader, and makes a leader that is sick itself give way.
+//! Carries out the verdicts of `probation.rs` on the quorum's leader, and makes a leader that is sick itself give way.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use coreline_metadata::config::Settings;
 use coreline_metadata::probation::Effect;
 use coreline_storage::io::Disk;
 
-use super::rules::ProbationSettings;
+use super::probation::ProbationSettings;
 use crate::cluster::controller::reach::make_way;
 use crate::cluster::controller::voters;
 use crate::cluster::{Member, Node, TICK};
