@@ -1,7 +1,9 @@
 //! Decides the planned changes of leader: a preferred replica's return, an election by command, a drain, the end of a reassignment.
 //!
 //! Such a change takes two steps. The controller names a successor in the partition's state. The leader asks for the change when the
-//! successor has every record that was acknowledged, also with `acks=1`. A leader that has failed or has a bad disk is replaced at once.
+//! successor has every record that was acknowledged, also with `acks=1`. A leader that has failed or has a bad disk is replaced at once,
+//! and one with a slow disk goes after a second. The data plane's `partition/election/handover.rs` is the leader's side.
+//! `ReplicaState::is_move_complete` says when a reassignment may end.
 
 use coreline_metadata::MetadataImage;
 use coreline_wire::ids::BrokerId;

@@ -25,6 +25,7 @@ pub mod decide;
 #[cfg(test)]
 mod decide_tests;
 pub mod decision;
+mod decommission;
 pub mod deletion;
 pub mod deletion_due;
 #[cfg(test)]

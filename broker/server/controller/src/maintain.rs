@@ -1,26 +1,24 @@
 //! Decides the work that is due without a request: leaders return or leave drained nodes and bad disks, waiting reassignments start,
-//! decommissioned nodes are emptied and forgotten, and the topics of coordinators grow with the cluster.
+//! nodes are emptied for `decommission.rs`, and the topics of coordinators grow with the cluster.
 //!
 //! One round reads all partitions and changes a bounded number of them; the rest waits for the next round.
 
 use coreline_metadata::image::{GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use coreline_metadata::racks::RackRules;
-use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{MetadataImage, PartitionImage};
 use coreline_wire::ids::{BrokerId, TopicId, TopicPartition};
 
-use super::broker::forget;
 use super::changes::Changes;
 use super::decision::{ControllerLimits, Decision};
+use super::decommission;
 use super::disks::avoid_bad_disks;
 use super::reassign::Moves;
 use super::replica_state::Nodes;
-use super::room::Room;
 use super::spread::Spread;
 use crate::api::ControllerResponse;
 
 /// Most partitions whose leader one round changes, and most whose replicas it changes.
-const CHANGES_PER_ROUND_MAX: usize = 500;
+pub(super) const CHANGES_PER_ROUND_MAX: usize = 500;
 
 /// Decides one round.
 pub(super) fn maintain(
@@ -34,34 +32,20 @@ pub(super) fn maintain(
         let nodes = Nodes::of(image);
         let mut changes = Changes::new(image, &nodes);
         let leaving: Vec<BrokerId> = image.brokers().map(|broker| broker.id).filter(|id| image.is_decommissioning(*id)).collect();
-        records = purge_stranded(image, &leaving);
+        records = decommission::purge_stranded(image, &leaving);
         if !records.is_empty() {
             return Decision { records, answer: ControllerResponse::Maintained };
         }
         move_leaders(&mut changes, steady, limits.leaders_return);
         avoid_bad_disks(&mut changes);
         super::set_aside::relieve_all(&mut changes, None);
-        spare_full_disks(&mut changes, &leaving, &limits.room);
+        decommission::cancel_endangered_copies(&mut changes, &leaving, &limits.room);
         move_replicas(&mut changes, &leaving, limits);
         records = super::former::forget_settled(image);
         records.extend(changes.into_records());
-        let votes =
-            |id: BrokerId| image.broker(id).and_then(|broker| broker.node.as_ref()).is_some_and(|node| voters.contains(&node.member));
-        for id in leaving.into_iter().filter(|id| !votes(*id)) {
-            records.extend(forget(image, id).unwrap_or_default());
-        }
+        records.extend(decommission::forget_emptied(image, &leaving, voters));
     }
     Decision { records, answer: ControllerResponse::Maintained }
-}
-
-/// Removes the deleted topics of which a partition is only on nodes that are down and being decommissioned. Nothing can be copied from
-/// there, and the decommission must not wait for a deleted topic.
-fn purge_stranded(image: &MetadataImage, leaving: &[BrokerId]) -> Vec<MetadataRecord> {
-    let is_gone = |id: &BrokerId| leaving.contains(id) && image.broker(*id).is_some_and(|node| node.fenced);
-    let is_stranded = |now: &PartitionImage| now.origin().iter().chain(&*now.isr).chain(&*now.elr).all(is_gone);
-    let topics = if leaving.iter().any(is_gone) { image.topics_sorted() } else { Vec::new() };
-    let stranded = topics.into_iter().filter(|topic| topic.is_deleted() && topic.partitions.iter().any(is_stranded));
-    stranded.take(CHANGES_PER_ROUND_MAX).flat_map(|topic| super::deletion::purge(image, topic)).collect()
 }
 
 /// A lead goes to a better rack also without `leaders_return`, because the topic has asked for that.
@@ -86,19 +70,6 @@ fn move_leaders(changes: &mut Changes<'_>, steady: &[BrokerId], leaders_return: 
                 None => None,
             };
         }
-    }
-}
-
-/// Takes back the copies of a decommission whose targets have run short of space. A later round finds other nodes, or waits.
-fn spare_full_disks(changes: &mut Changes<'_>, leaving: &[BrokerId], room: &Room) {
-    let image = changes.image;
-    let endangered = Vec::from_iter(image.brokers().map(|node| node.id).filter(|id| room.is_endangered(image, *id)));
-    let is_due = |(_, now): &(TopicPartition, &PartitionImage)| {
-        now.removing.iter().any(|id| leaving.contains(id)) && now.adding.iter().any(|id| endangered.contains(id) && !now.isr.contains(id))
-    };
-    let may_have_any = !leaving.is_empty() && !endangered.is_empty();
-    for (tp, now) in image.partitions().take_while(|_| may_have_any).filter(is_due).take(CHANGES_PER_ROUND_MAX) {
-        changes.edit(tp, |state| state.move_to(&now.origin()));
     }
 }
 

@@ -6,11 +6,11 @@
 //! | stopped uncleanly | have them in class `durable`, and in class `replicated` unless it has booted or lost its shared memory |
 //! | is a restored copy, or calls a replica damaged | may lack records |
 //! | is a copy from its last run | may lack records; where none is eligible, the best log leads once all replicas are back |
-//! | replaces a lost one | are empty |
+//! | replaces a lost one: it has the id or address of a fenced node | are empty, and leave every ISR and ELR |
 //! | returns after another one had its place | count as before where nothing was acknowledged since; the others may lack records |
 //!
 //! A registration ends the node's previous run: it leaves every ISR, and what it led gets a new leader epoch. Only replicas that have all
-//! records stay eligible as leaders.
+//! records stay eligible as leaders (the ELR). Where addresses have changed, the broker's `cluster/controller/vacancy.rs` picks the node.
 
 use std::collections::BTreeSet;
 

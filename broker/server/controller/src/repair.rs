@@ -56,7 +56,7 @@ impl Overdue {
         if BalanceSettings::of(image).repair_after.is_none() || too_many_absent(image) {
             return Overdue::default();
         }
-        // A drained node is expected to be away, and a decommission moves the replicas by itself.
+        // A drained node is expected to be away, and `decommission.rs` says how the replicas of one that leaves move.
         self.nodes.retain(|id| image.broker(*id).is_some_and(|node| node.fenced) && !image.is_drained(*id));
         self.replicas.retain(|(id, _)| !image.is_drained(*id));
         self

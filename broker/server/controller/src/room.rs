@@ -8,9 +8,9 @@ use coreline_metadata::MetadataImage;
 use coreline_metadata::planted::planted;
 use coreline_wire::ids::{BrokerId, TopicPartition};
 
-/// No copy fills a disk to so many percent, together with the copies that run.
+/// No copy fills a disk to so many percent, together with the copies that run, unless its replica is small by [`SMALL_PART`].
 pub const FILL_PERCENT: u64 = 80;
-/// A copy is cancelled when its disk is this full.
+/// A copy is cancelled when all disks of its target are this full.
 pub const CANCEL_PERCENT: u64 = 90;
 /// A replica of at most this part of a disk may be copied up to the second mark, so that a large disk at the first still takes small ones.
 const SMALL_PART: u64 = 1_000;

@@ -1,5 +1,7 @@
 //! Decides what happens to partitions while a node is set aside: on probation, or drained with `--now`.
 //!
+//! Which node goes on probation is decided in the broker's `cluster/sick/probation.rs`.
+//!
 //! Its leads go to any other replica in sync that works, and it leaves each ISR that keeps its floor without it. The leaders keep it out
 //! by the same rule, and admit it as soon as an ISR needs it. No replica is removed or copied for it.
 

@@ -1,7 +1,7 @@
 //! Fences the nodes that are gone: at once if their process has ended, and otherwise when `sessions.rs` says that their session is over.
 //!
 //! A session lasts `broker.session.timeout.ms`, by default 3 s. An election starts all sessions anew, so a new controller fences nobody for
-//! its own delay.
+//! its own delay. It dials every node at once, and fences those whose process has ended.
 
 use std::rc::Rc;
 use std::time::Duration;

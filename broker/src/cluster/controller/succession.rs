@@ -4,6 +4,8 @@
 //! |---|---|
 //! | is empty and names no node id | asks who runs where, so that `vacancy` can say which node it replaces |
 //! | was replaced, and returns | takes the vote from each log that is about to close, if the majority depends on it |
+//!
+//! `controller/src/registration.rs` then registers the directory, and decides what becomes of the node's replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
