@@ -41,8 +41,8 @@ part_migration() {
 
 part_rig() {
   cd bench-harness
-  style --config rig/pyproject.toml rig alerts balance capture counts crowd growth schemas sick tiers baseline/{chart,neighbours}.py
-  types rig alerts balance capture counts crowd growth schemas sick tiers baseline/{chart,neighbours}.py
+  style --config rig/pyproject.toml rig alerts balance capture counts crowd growth schemas sick tiers baseline/{chart,neighbours}.py clients/tls.py
+  types rig alerts balance capture counts crowd growth schemas sick tiers baseline/{chart,neighbours}.py clients/tls.py
   "$tools/bin/python" -B -m doctest alerts/prometheus.py capture/figures.py rig/figures.py rig/network.py rig/protocol.py sick/stalls.py
 }
 

@@ -30,7 +30,7 @@ KAFKA = """
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,INNER:PLAINTEXT,APPS:PLAINTEXT,MOVER:SASL_SSL
 inter.broker.listener.name=INNER
 ssl.keystore.type=PEM
-ssl.keystore.location=server.pem
+ssl.keystore.location=../server.pem
 sasl.enabled.mechanisms=SCRAM-SHA-256
 listener.name.mover.scram-sha-256.sasl.jaas.config=\
 org.apache.kafka.common.security.scram.ScramLoginModule required;
@@ -75,13 +75,13 @@ class Trial:
         stage.await_brokers(f"-b {self.source}", 2)
         stage.await_brokers(f"-b {self.target}", 3)
         for user, brokers in (("mover", self.source), ("importer", self.target)):
-            stage.coreline(f"user create {user} --admin -b {brokers}", f"secret of {user}")
+            stage.command(f"user create {user} --admin -b {brokers}", f"secret of {user}")
             (stage.folder / user).write_text(
-                "security.protocol=SASL_SSL\nssl.truststore.location=ca.pem\n"
+                f"security.protocol=SASL_SSL\nssl.truststore.location={stage.folder}/ca.pem\n"
                 f"sasl.username={user}\nsasl.password=secret of {user}\n"
             )
-        self.migrate = f"migrate --from {mover} --from-config mover -b {importer} -F importer"
-        self.migrate += " --without-users"
+        self.migrate = f"migrate --from {mover} --from-config {stage.folder}/mover"
+        self.migrate += f" -b {importer} -F {stage.folder}/importer --without-users"
 
     def start_kafka(self) -> tuple[str, str, str]:
         """The addresses of broker 1 for the trial, the applications and the migration."""
@@ -108,23 +108,23 @@ class Trial:
                 f"coreline{node}",
                 f"--cluster-id={CLUSTER_ID} --cluster-listen {inner[node]} --join {','.join(inner)}"
                 f" --set listeners=PLAINTEXT://{plain[node]},SASL_SSL://{secure[node]}"
-                " --set ssl.keystore.location=server.pem --set authorization.mode=on"
+                " --set ssl.keystore.location=../server.pem --set authorization.mode=on"
                 " --set insecure.listeners=CLUSTER --set group.initial.rebalance.delay.ms=0"
                 " --set super.users=User:ANONYMOUS --set journal.file.bytes=4194304",
             )
         return ",".join(plain), ",".join(secure)
 
     def on_source(self, line: str, text: str = "") -> str:
-        return self.stage.coreline(f"{line} -b {self.source}", text)
+        return self.stage.command(f"{line} -b {self.source}", text)
 
     def start(self, options: str, *more: str) -> str:
         self.runs += 1
         name = f"migrate{self.runs}"
-        self.stage.start(name, [self.stage.program, *f"{self.migrate} {options}".split(), *more])
+        self.stage.spawn(name, [self.stage.coreline, *f"{self.migrate} {options}".split(), *more])
         return name
 
     def hear(self, name: str, part: str) -> None:
-        process = self.stage.processes[name]
+        process = self.stage.servers[name].process
         until(
             f"'{part}' in {name}.log",
             lambda: process.poll() is not None or part in self.stage.log(name),
@@ -132,7 +132,7 @@ class Trial:
         assert part in self.stage.log(name), self.stage.log(name)
 
     def finish(self, name: str) -> None:
-        code = self.stage.processes[name].wait(120)
+        code = self.stage.servers[name].process.wait(120)
         print(self.stage.log(name), flush=True)
         assert code == 0
 
@@ -181,13 +181,13 @@ class Trial:
     def kill_leaders(self) -> None:
         self.on_source(f"produce old-gaps -k {self.runs} -v before-a-gap")
         # After the restart this empty segment is a gap at the log's end, of more than 2^31 offsets.
-        (self.stage.folder / f"kafka2/old-gaps-0/{self.runs << 32:020}.log").touch()
-        self.stage.restart("kafka2")
-        self.stage.restart(f"coreline{self.runs % 3}")
+        (self.stage.folder / f"kafka2/data/old-gaps-0/{self.runs << 32:020}.log").touch()
+        self.stage.crash("kafka2")
+        self.stage.crash(f"coreline{self.runs % 3}")
 
     def first_wave(self) -> None:
         producer = self.furnish()
-        print(self.stage.coreline(f"{self.migrate} --dry-run"), flush=True)
+        print(self.stage.command(f"{self.migrate} --dry-run"), flush=True)
         options = "--topic old-* --replicas 3 --cutover --verify --fence acl --rate 200K --watch 3s"
         self.hear(name := self.start(options), "coreline: copied")
         self.stage.kill(name)
@@ -212,7 +212,7 @@ class Trial:
 
     def view(self, brokers: str) -> dict[str, object]:
         def lines(line: str) -> list[str]:
-            return self.stage.coreline(f"{line} -b {brokers}").splitlines()
+            return self.stage.command(f"{line} -b {brokers}").splitlines()
 
         def setting(line: str) -> list[str]:
             return lines(f"config get {line}")[-1].split()[:2]
@@ -245,7 +245,7 @@ class Trial:
             self.on_source(f"cluster move {topic}{move} --wait")
         apps = [Application(stage, name, bootstrap) for name in CLIENTS]
         until("the clients", lambda: all(len(app.events["read"]) > 250 for app in apps))
-        hook = "--{0}-command=touch {0}; while [ -e {0} ]; do sleep 0.02; done"
+        hook = "--{0}-command=touch ../{0}; while [ -e ../{0} ]; do sleep 0.02; done"
         name = self.start(
             "--replicas 3 --cutover --watch 5s", *map(hook.format, ("fence", "switch"))
         )
@@ -274,7 +274,7 @@ class Application:
         self.name = name
         self.events: dict[str, list[tuple[float, Record]]] = {"acked": [], "read": []}
         self.errors: list[bytes] = []
-        process = stage.start(name, [*CLIENTS[name], name, bootstrap], piped=True)
+        process = stage.start(name, 0, [*CLIENTS[name], name, bootstrap], is_piped=True).process
         threading.Thread(target=self.listen, args=[process.stdout], daemon=True).start()
 
     def listen(self, lines: Iterable[bytes]) -> None:
@@ -286,7 +286,7 @@ class Application:
                 self.errors.append(line)
 
     def judge(self, stage: Stage, target: str, fenced: float, ended: float) -> bool:
-        lines = stage.coreline(rf"consume {self.name} -e -f %p,%o,%v\n -b {target}").split()
+        lines = stage.command(rf"consume {self.name} -e -f %p,%o,%v\n -b {target}").split()
         stored = {tuple(map(int, line.split(","))) for line in lines}
         acked, read = ([record for _, record in self.events[event]] for event in ("acked", "read"))
         faults = {

@@ -50,7 +50,7 @@ def fill(stage: Stage, records: int) -> str:
     )
     stage.kafka(1, properties)
     stage.await_brokers(f"-b {source}", 1)
-    stage.coreline(f"topic create bulk -p {PARTITIONS} -b {source}")
+    stage.command(f"topic create bulk -p {PARTITIONS} -b {source}")
     settings = {"batch.size": 65536, "linger.ms": 50, "enable.idempotence": True}
     producer = Producer({"bootstrap.servers": source, **settings})
     value = random.randbytes(RECORD_BYTES)
@@ -69,8 +69,8 @@ def copied(watcher: Consumer) -> int:
 
 def migrate(stage: Stage, source: str, target: str, watcher: Consumer, records: int) -> Cost:
     began = time.monotonic()
-    command = stage.start(
-        "migrate", [stage.program, "migrate", "--from", source, "-b", target, "--once"]
+    command = stage.spawn(
+        "migrate", [stage.coreline, "migrate", "--from", source, "-b", target, "--once"]
     )
     _, status, used = os.wait4(command.pid, 0)
     seconds = time.monotonic() - began
@@ -79,11 +79,11 @@ def migrate(stage: Stage, source: str, target: str, watcher: Consumer, records: 
 
 
 def mirror(stage: Stage, source: str, target: str, watcher: Consumer, records: int) -> Cost:
-    stage.coreline(f"topic create bulk -p {PARTITIONS} -b {target}")
+    stage.command(f"topic create bulk -p {PARTITIONS} -b {target}")
     own = f"a.bootstrap.servers={source}\nb.bootstrap.servers={target}"
-    (stage.folder / "mirror.properties").write_text(own + MIRROR)
+    (stage.home("mirror") / "mirror.properties").write_text(own + MIRROR)
     options = "-Xmx2g org.apache.kafka.connect.mirror.MirrorMaker mirror.properties --clusters b"
-    command = stage.start("mirror", ["java", "-cp", f"{TOOLS}/mirror/*", *options.split()])
+    command = stage.spawn("mirror", ["java", "-cp", f"{TOOLS}/mirror/*", *options.split()])
     process = Path(f"/proc/{command.pid}")
 
     def mark(count: int) -> tuple[float, float]:

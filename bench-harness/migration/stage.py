@@ -8,10 +8,11 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from rig.kafka import CLUSTER_ID
+import rig.kafka
+import rig.stage
 from rig.stage import free_address
 
 TOOLS = Path(os.environ["MIGRATION_TOOLS"])
@@ -27,75 +28,56 @@ def until(what: str, is_so: Callable[[], object], seconds: float = 120) -> None:
         time.sleep(0.1)
 
 
-class Stage:
-    """A folder, and named processes that run and log in it."""
+class Stage(rig.stage.Stage):
+    """Its processes are known by their names."""
 
-    def __init__(self, program: str) -> None:
-        self.program = str(Path(program).resolve())
-        self.folder = Path(tempfile.mkdtemp(prefix="migration-"))
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.commands: dict[str, list[str]] = {}
+    def spawn(self, name: str, command: Sequence[str | Path]) -> subprocess.Popen[bytes]:
+        return self.start(name, 0, command).process
 
-    def start(self, name: str, command: list[str], piped: bool = False) -> subprocess.Popen[bytes]:
-        with (self.folder / f"{name}.log").open("a") as log:
-            out = subprocess.PIPE if piped else log
-            process = subprocess.Popen(command, cwd=self.folder, stdout=out, stderr=log)
-        self.processes[name], self.commands[name] = process, command
-        return process
-
-    def kill(self, name: str) -> None:
-        self.processes[name].kill()
-        self.processes[name].wait()
-
-    def restart(self, name: str) -> None:
+    def crash(self, name: str) -> None:
         self.kill(name)
-        self.start(name, self.commands[name])
+        self.restart(self.servers[name])
 
     def log(self, name: str) -> str:
-        return (self.folder / f"{name}.log").read_text()
+        return self.servers[name].log()
 
-    def run(self, command: list[str], text: str = "") -> str:
+    def run(self, command: Sequence[str | Path], text: str = "") -> str:
         ran = subprocess.run(command, cwd=self.folder, input=text, capture_output=True, text=True)
         assert ran.returncode == 0, f"{command}: {ran.stdout}{ran.stderr}"
         return ran.stdout
 
-    def coreline(self, line: str, text: str = "") -> str:
-        return self.run([self.program, *line.split()], text)
+    def command(self, line: str, text: str = "") -> str:
+        return self.run([self.coreline, *line.split()], text)
 
     def await_brokers(self, options: str, count: int) -> None:
         def is_whole() -> bool:
-            for name, process in self.processes.items():
-                assert not process.poll(), self.log(name)[-1000:]
+            for server in self.servers.values():
+                assert not server.process.poll(), server.log()[-1000:]
             with contextlib.suppress(AssertionError):
-                return len(self.coreline(f"cluster brokers {options}").splitlines()) > count
+                return len(self.command(f"cluster brokers {options}").splitlines()) > count
             time.sleep(0.5)
             return False
 
         until(f"{count} brokers at {options}", is_whole)
 
     def kafka(self, node: int, properties: str) -> None:
-        name = f"kafka{node}"
-        own = f"node.id={node}\nlog.dirs={name}\ncontroller.listener.names=CONTROLLER\n"
-        (self.folder / f"{name}.properties").write_text(own + properties)
-        options = f"format -t {CLUSTER_ID} -c {name}.properties"
-        self.run([*SMALL_JAVA, "kafka.tools.StorageTool", *options.split()])
-        self.start(name, [*SMALL_JAVA, "kafka.Kafka", f"{name}.properties"])
+        own = f"node.id={node}\ncontroller.listener.names=CONTROLLER\n"
+        rig.kafka.launch(self, f"kafka{node}", 0, SMALL_JAVA, own + properties)
 
     def serve(self, name: str, options: str) -> None:
-        own = f"--data-dir {name} --admin-listen {free_address()} --shards 1"
-        self.start(name, [self.program, "serve", *own.split(), *options.split()])
+        own = f"--data-dir data --admin-listen {free_address()} --shards 1"
+        self.spawn(name, [self.coreline, "serve", *own.split(), *options.split()])
 
 
 @contextlib.contextmanager
 def staged(program: str) -> Iterator[Stage]:
     """Ends all processes afterwards. A failed trial leaves its folder."""
-    stage = Stage(program)
+    stage = Stage(Path(tempfile.mkdtemp(prefix="migration-")), Path(program).resolve())
     print(f"logs and data are in {stage.folder}", flush=True)
     try:
         yield stage
     finally:
-        for name in stage.processes:
-            stage.kill(name)
+        stage.kill_all()
     shutil.rmtree(stage.folder)
 
 

@@ -15,18 +15,33 @@ QUIET = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 PROPERTIES = """
 process.roles=broker,controller
 node.id={node}
-listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{quorum}
+listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{quorum}{more}
 controller.listener.names=CONTROLLER
 controller.quorum.voters={voters}
-log.dirs={data}
 offsets.topic.replication.factor=1
 # Otherwise its controller fences it after each SIGSTOP.
 broker.session.timeout.ms=600000
 """
 
 
-def start(stage: Stage, settings: Sequence[str] = (), plugins: Sequence[Path] = ()) -> Server:
-    return start_cluster(stage, ["kafka"], settings, plugins)[0]
+def start(
+    stage: Stage,
+    settings: Sequence[str] = (),
+    plugins: Sequence[Path] = (),
+    listeners: Sequence[str] = (),
+) -> Server:
+    return start_cluster(stage, ["kafka"], settings, plugins, listeners=listeners)[0]
+
+
+def launch(
+    stage: Stage, name: str, port: int, java: Sequence[str], properties: str, host: Host = LOOPBACK
+) -> Server:
+    """Formats a node and starts it, without waiting for it."""
+    file = stage.home(name) / "server.properties"
+    file.write_text(f"log.dirs={file.parent / host.data}\n{properties}")
+    tool = ["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"]
+    run([*java, *tool, "format", "-t", CLUSTER_ID, "-c", file])
+    return stage.start(name, port, [*java, "kafka.Kafka", file], host)
 
 
 def start_cluster(
@@ -35,6 +50,7 @@ def start_cluster(
     settings: Sequence[str],
     plugins: Sequence[Path],
     hosts: Sequence[Host] = (),
+    listeners: Sequence[str] = (),
 ) -> list[Server]:
     """One node for each name, with ids from 1 on."""
     host_of = dict(enumerate(hosts or [LOOPBACK] * len(names), start=1))
@@ -43,22 +59,15 @@ def start_cluster(
         f"{node}@{host_of[node].address}:{port}" for node, port in quorum_ports.items()
     )
     java = ["java", QUIET, "-cp", ":".join(map(str, [jars(stage.kafka_libs) / "*", *plugins]))]
-    tool = ["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool"]
+    java += JVM.split()
+    more = "".join(f",{listener}" for listener in listeners)
     servers = []
     for name, (node, quorum) in zip(names, quorum_ports.items(), strict=True):
-        home, port, host = stage.home(name), free_port(), host_of[node]
-        file = home / "server.properties"
+        port, host = free_port(), host_of[node]
         own = PROPERTIES.format(
-            node=node,
-            host=host.address,
-            port=port,
-            quorum=quorum,
-            voters=voters,
-            data=home / host.data,
+            node=node, host=host.address, port=port, quorum=quorum, voters=voters, more=more
         )
-        file.write_text(own + "\n".join(settings))
-        run([*java, *tool, "format", "-t", CLUSTER_ID, "-c", file])
-        servers.append(stage.start(name, port, [*java, *JVM.split(), "kafka.Kafka", file], host))
+        servers.append(launch(stage, name, port, java, own + "\n".join(settings), host))
     stage.await_cluster(servers)
     return servers
 

@@ -101,11 +101,13 @@ class Stage:
         host: Host = LOOPBACK,
         admin_port: int = 0,
         console_port: int = 0,
+        is_piped: bool = False,
     ) -> Server:
         home = self.home(name)
         with (home / "log").open("a") as log:
+            out = subprocess.PIPE if is_piped else log
             process = subprocess.Popen(
-                [*host.prefix, *command], cwd=home, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                [*host.prefix, *command], cwd=home, stdin=subprocess.DEVNULL, stdout=out, stderr=log
             )
         self.servers[name] = Server(
             name, home, process, port, host, command, admin_port, console_port
@@ -127,10 +129,13 @@ class Stage:
         if wanted:
             wanted.process.send_signal(signal.SIGCONT)
 
+    def kill(self, name: str) -> None:
+        self.servers[name].process.kill()
+        self.servers[name].process.wait()
+
     def kill_all(self) -> None:
-        for server in self.servers.values():
-            server.process.kill()
-            server.process.wait()
+        for name in self.servers:
+            self.kill(name)
 
     def end_all(self) -> None:
         """Kills the servers and removes their data."""

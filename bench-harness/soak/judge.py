@@ -49,8 +49,8 @@ def report(folder: Path) -> int:
     for event in Events(folder).read():
         events[event["kind"]].append(event)
     logs = [
-        f"{line} ({path.stem})"
-        for path in sorted(folder.glob("node-*.log"))
+        f"{line} ({path.parent.name})"
+        for path in sorted(folder.glob("node-*/log"))
         for line in path.read_text().splitlines()
     ]
     faults = [event["text"] for event in events["fault"]]

@@ -10,6 +10,8 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
+from rig.stage import Stage
+
 from events import Events
 
 # What is kept for days by default is kept for a minute or two, so that a run sees it go.
@@ -45,18 +47,17 @@ SAMPLED_METRICS = re.compile(rb'^(?:\w++(?<!_bucket)[{ ].*|.*le="1"} .*)\n', re.
 
 
 class Node:
-    def __init__(self, program: Path, folder: Path, memory: str, index: int, addresses: list[str]):
+    def __init__(self, stage: Stage, memory: str, index: int, addresses: list[str]):
         """`addresses` has three for clients, three for HTTP and three for the nodes themselves."""
         self.name = f"node-{index + 1}"
         self.address, self.admin, between = addresses[index::3]
-        self.data = folder / self.name
-        line = [str(program), "serve", "--data-dir", str(self.data), "--shards", "2"]
+        self.data = stage.home(self.name) / "data"
+        line = [str(stage.coreline), "serve", "--data-dir", str(self.data), "--shards", "2"]
         line += ["--listen", self.address, "--admin-listen", self.admin]
         line += ["--cluster-listen", between, "--join", ",".join(addresses[6:])]
         line += ["--node-id", str(index + 1), "--set", f"journal.memory.dir={memory}"]
         line += [f"--set={key}={value}" for key, value in SETTINGS.items()]
-        with self.data.with_suffix(".log").open("wb") as log:
-            self.process = subprocess.Popen(line, stdout=log, stderr=log)
+        self.process = stage.start(self.name, 0, line).process
 
     def sample(self, events: Events) -> None:
         proc = Path(f"/proc/{self.process.pid}")
@@ -89,7 +90,7 @@ class Node:
             page = answer.read()
         events.add("series", node=self.name, series=len(re.findall(rb"(?m)^\w", page)))
         lines = SAMPLED_METRICS.findall(page)
-        with gzip.open(self.data.with_suffix(".metrics.gz"), "ab", compresslevel=1) as file:
+        with gzip.open(self.data.parent.with_suffix(".metrics.gz"), "ab", compresslevel=1) as file:
             file.write(b"# %f\n" % time.time() + b"".join(lines))
 
     def stop(self, events: Events) -> None:

@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from rig.stage import free_address
+from rig.stage import Stage, free_address
 
 import judge
 import probes
@@ -72,9 +72,10 @@ def cpus_of_shards() -> list[int]:
 def run(program: Path, seconds: float, folder: Path, events: Events) -> None:
     with ExitStack() as stack:
         memory = stack.enter_context(tempfile.TemporaryDirectory(prefix="soak-", dir="/dev/shm"))
+        stage = Stage(folder.resolve(), program)
         addresses, nodes = [free_address() for _ in range(9)], []
         for index in range(3):
-            nodes.append(Node(program, folder, memory, index, addresses))
+            nodes.append(Node(stage, memory, index, addresses))
             stack.callback(nodes[-1].stop, events)
         servers = ",".join(node.address for node in nodes)
         health = [str(program), "cluster", "health", "--wait", "-b", servers]
