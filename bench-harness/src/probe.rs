@@ -1,11 +1,13 @@
 //! Facts about the host of a result, and the speed of its disk before and after a run. Both come from the tuning crate.
 
-use std::path::Path;
-use std::process::Command;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256, digest};
 use coreline_tuning::Facts;
 use coreline_tuning::knob::ProbeKind;
 use coreline_tuning::prove::disk::DiskFile;
@@ -25,9 +27,9 @@ pub(crate) fn disk_unless(flag: &AtomicBool, dir: &Path, time: Duration) -> Opti
 
 /// Probes the disk of a directory for up to four times `time`. It writes up to 160 MiB into a file without a name.
 pub fn disk(dir: &Path, time: Duration) -> Result<DiskProbe, String> {
-    let failed = |error: std::io::Error| format!("the disk of {} could not be measured: {error}", dir.display());
+    let failed = |error: io::Error| format!("the disk of {} could not be measured: {error}", dir.display());
     let mut file = DiskFile::create(dir).map_err(failed)?;
-    let spread = |measured: std::io::Result<Distribution>| {
+    let spread = |measured: io::Result<Distribution>| {
         let d = measured.map_err(failed)?;
         let carried = d.samples >= 1000;
         Ok::<Spread, String>(Spread { samples: d.samples as u64, p50: d.p50, p90: d.p90, p99: carried.then_some(d.p99), max: d.max })
@@ -44,7 +46,7 @@ pub fn disk(dir: &Path, time: Duration) -> Result<DiskProbe, String> {
 /// The kernel divides an append of this size into requests that are in flight together.
 const APPEND_BYTES: usize = 8 << 20;
 
-fn flushed_rate(file: &mut DiskFile, time: Duration) -> std::io::Result<f64> {
+fn flushed_rate(file: &mut DiskFile, time: Duration) -> io::Result<f64> {
     let mut memory = MmapMut::map_anon(APPEND_BYTES)?;
     // Direct writes are faster from huge pages, where the host has them.
     let _ = memory.advise(Advice::HugePage);
@@ -54,22 +56,31 @@ fn flushed_rate(file: &mut DiskFile, time: Duration) -> std::io::Result<f64> {
 /// Digits of a SHA-256 in results, enough to distinguish builds.
 const DIGITS: usize = 16;
 
-/// The first digits of the SHA-256 of a file, from `sha256sum`; `None` without this program or the file, and after an interruption.
+/// The SHA-256 of a file, as `sha256sum` prints it.
+pub(crate) fn whole_sha256(file: &Path) -> io::Result<String> {
+    let (mut file, mut sum, mut buffer) = (File::open(file)?, Context::new(&SHA256), vec![0; 256 << 10]);
+    while let count @ 1.. = file.read(&mut buffer)? {
+        sum.update(&buffer[..count]);
+    }
+    Ok(hex::encode(sum.finish()))
+}
+
+/// Its first digits; `None` without the file, and after an interruption.
 pub fn sha256(file: &Path, flag: &AtomicBool) -> Option<String> {
-    sum_of(Command::new("sha256sum").arg("--").arg(file), flag)
+    let file = file.to_path_buf();
+    interrupt::on_thread(flag, Duration::ZERO, move || Some(whole_sha256(&file).ok()?[..DIGITS].to_owned()))?
 }
 
 /// The same for the jars in a directory: the sum of `cd DIR; sha256sum -- *.jar | sha256sum`.
 pub(crate) fn sha256_of_jars(dir: &Path, flag: &AtomicBool) -> Option<String> {
-    let list = "cd -- \"$0\" && sha256sum -- *.jar | sha256sum";
-    sum_of(Command::new("/bin/sh").arg("-c").arg(list).arg(dir).env("LC_ALL", "C"), flag)
-}
-
-fn sum_of(command: &mut Command, flag: &AtomicBool) -> Option<String> {
-    let out = interrupt::output(command, flag).ok()?;
-    let text = String::from_utf8(out.stdout).ok().filter(|_| out.status.success())?;
-    let digits = text.trim_start_matches('\\').get(..DIGITS)?;
-    digits.bytes().all(|b| b.is_ascii_hexdigit()).then(|| digits.to_string())
+    let mut jars = Vec::from_iter(std::fs::read_dir(dir).ok()?.flatten().map(|entry| entry.path()));
+    jars.retain(|path| path.extension().is_some_and(|extension| extension == "jar"));
+    jars.sort_unstable();
+    interrupt::on_thread(flag, Duration::ZERO, move || {
+        let line = |jar: &PathBuf| Some(format!("{}  {}\n", whole_sha256(jar).ok()?, jar.file_name()?.display()));
+        let list: String = jars.iter().map(line).collect::<Option<_>>()?;
+        Some(hex::encode(digest(&SHA256, list.as_bytes()))[..DIGITS].to_owned())
+    })?
 }
 
 /// The first digits of the SHA-256 of this program's executable; read once.

@@ -10,6 +10,7 @@ use std::process::Command;
 use super::kafka::VERSION;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
+use crate::probe;
 
 /// Coordinates.
 const POM: &str = include_str!("../../kafka/pom.xml");
@@ -34,7 +35,7 @@ pub(crate) fn jars(flag: &Flag) -> Result<PathBuf, BenchError> {
     maven.args(["-q", "-B", "-C", "-f"]).arg(filling.path().join("pom.xml"));
     maven.arg("dependency:copy-dependencies").arg(format!("-DoutputDirectory={}", libs.display()));
     run(&mut maven, "fetching Apache Kafka", flag)?;
-    check(&libs, SUMS, flag)?;
+    check(&libs, SUMS)?;
     match fs::rename(&libs, &wanted) {
         // Another run has created it with the same content.
         Err(_) if wanted.is_dir() => Ok(wanted),
@@ -48,17 +49,19 @@ fn cache_directory() -> Option<PathBuf> {
 }
 
 /// Checks that the directory contains exactly the jars of the list.
-fn check(libs: &Path, sums: &str, flag: &Flag) -> Result<(), BenchError> {
-    let listed: Vec<&str> = sums.lines().filter_map(|line| line.split_once("  ").map(|(_, name)| name)).collect();
+fn check(libs: &Path, sums: &str) -> Result<(), BenchError> {
+    let listed = Vec::from_iter(sums.lines().filter_map(|line| line.split_once("  ")));
     let entries = fs::read_dir(libs).map_err(|error| BenchError::host(format!("reading {}", libs.display()), error))?;
     let present: Vec<String> = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    if let Some(stranger) = present.iter().find(|name| !listed.contains(&name.as_str())) {
+    if let Some(stranger) = present.iter().find(|name| listed.iter().all(|(_, known)| known != name)) {
         return Err(BenchError::Config(format!("the download of Apache Kafka contains {stranger}, which is not in kafka/jars.sha256")));
     }
-    let list = libs.with_file_name("jars.sha256");
-    fs::write(&list, sums).map_err(|error| BenchError::host("writing the list of sums", error))?;
-    let mut sum = Command::new("sha256sum");
-    run(sum.current_dir(libs).args(["--check", "--strict", "--quiet"]).arg(&list), "checking Apache Kafka's jars", flag)
+    for (sum, name) in listed {
+        if probe::whole_sha256(&libs.join(name)).map_err(|error| BenchError::host(format!("checking {name}"), error))? != sum {
+            return Err(BenchError::Config(format!("{name} of the download of Apache Kafka has another sum than in kafka/jars.sha256")));
+        }
+    }
+    Ok(())
 }
 
 fn run(command: &mut Command, what: &str, flag: &Flag) -> Result<(), BenchError> {
@@ -85,18 +88,17 @@ mod tests {
 
     #[test]
     fn only_what_is_pinned_passes() {
-        let flag = Flag::default();
         let dir = tempfile::tempdir().expect("a directory");
         let libs = dir.path().join("libs");
         fs::create_dir(&libs).expect("makes");
         fs::write(libs.join("a.jar"), "a").expect("writes");
         // printf a | sha256sum
         let sums = "ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb  a.jar\n";
-        check(&libs, sums, &flag).expect("is as pinned");
-        assert!(check(&libs, &sums.replace("ca97", "ca98"), &flag).is_err(), "another content");
-        assert!(check(&libs, &format!("{sums}{}", sums.replace("a.jar", "b.jar")), &flag).is_err(), "one is missing");
+        check(&libs, sums).expect("is as pinned");
+        assert!(check(&libs, &sums.replace("ca97", "ca98")).is_err(), "another content");
+        assert!(check(&libs, &format!("{sums}{}", sums.replace("a.jar", "b.jar"))).is_err(), "one is missing");
         fs::write(libs.join("c.jar"), "c").expect("writes");
-        let error = check(&libs, sums, &flag).expect_err("one too many").to_string();
+        let error = check(&libs, sums).expect_err("one too many").to_string();
         assert!(error.contains("c.jar"), "{error}");
     }
 
