@@ -3,7 +3,7 @@
 //! | the directory | its replicas |
 //! |---|---|
 //! | stopped cleanly | have all records |
-//! | stopped uncleanly | have them in class `durable`, and in class `replicated` unless it has booted or lost its shared memory |
+//! | stopped uncleanly | have them in class `durable`, and in class `replicated` unless its host has rebooted or lost its shared memory |
 //! | is a restored copy, or calls a replica damaged | may lack records |
 //! | is a copy from its last run | may lack records; where none is eligible, the best log leads once all replicas are back |
 //! | replaces a lost one: it has the id or address of a fenced node | are empty, and leave every ISR and ELR |

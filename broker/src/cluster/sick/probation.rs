@@ -7,6 +7,7 @@
 //! The verdicts are in the metadata. What is kept here begins anew with each election, so a new controller waits longer and never shorter.
 //!
 //! The rails: a probation begins only if a majority is then still active and sound, and a node on probation accuses no other.
+//! `controller/src/set_aside.rs` says what a probation does to leaders and ISRs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -250,8 +250,7 @@ pub(super) fn append<D: Disk>(
             }
         }
     }
-    let has_past = partition.has_past();
-    if has_past {
+    if partition.has_past() {
         // At a gap the log would forget the producer's batches, and then store a retry of one again.
         let known = partition.log.producer(ProducerId::new(batch.header().producer_id));
         if known.is_some_and(|known| known.last_sequence >= 0 && batch.header().base_sequence > known.last_sequence.saturating_add(1)) {
@@ -260,6 +259,8 @@ pub(super) fn append<D: Disk>(
         if !partition.make_way_for(batch.header(), claim) {
             return Err(refuse(ErrorCode::NotEnoughReplicas));
         }
+        // Another shard may not have noted yet that it has refused the earlier batch.
+        check_first_batch(partitions, partition, batch, began_us)?;
     }
     check_min_isr(partition, acks)?;
     // A log that does not know its producers takes no batch.
@@ -277,7 +278,7 @@ pub(super) fn append<D: Disk>(
     let context = AppendContext { now_ms, leader_epoch: partition.leader_epoch(), origin };
     let committed = partition.high_watermark.get();
     // Nearly always the log has records and nothing was refused lately, which saves looking up the producer.
-    let may_overtake = origin == AppendOrigin::Client && (committed == Offset::ZERO || has_past || partitions.refused.has_recent(began_us));
+    let may_overtake = origin == AppendOrigin::Client && (committed == Offset::ZERO || partitions.refused.has_recent(began_us));
     let first = if may_overtake { check_first_batch(partitions, partition, batch, began_us)? } else { None };
     if acks == Acks::Leader && partitions.replicator().is_some() {
         partition.note_lone_end(partition.log.log_end_offset().next());
