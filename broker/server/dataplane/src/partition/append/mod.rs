@@ -360,7 +360,7 @@ fn check_order<D: Disk>(
     let (header, log) = (batch.header(), &partition.log);
     let earlier = if log.log_end_offset() == Offset::ZERO {
         Earlier::AnyNode
-    } else if partition.has_past() || !partitions.image().deletions_of(&partition.topic).is_empty() {
+    } else if !is_gap && (partition.has_past() || !partitions.image().deletions_of(&partition.topic).is_empty()) {
         Earlier::OtherTopic
     } else {
         Earlier::Here
