@@ -73,6 +73,8 @@ def start(stage: Stage, name: str, listener: str) -> Server:
         "ssl.cipher.suites=TLS_AES_128_GCM_SHA256",
     ]
     if name == "Kafka":
+        protocols = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"
+        settings.append(f"listener.security.protocol.map={protocols}")
         return kafka.start(stage, settings, listeners=[listener])
     return coreline.start(stage, name, coreline.REPLICATED, *settings, listeners=[listener])
 
