@@ -233,6 +233,7 @@ fn a_topic_that_takes_over_a_name_lets_no_batch_overtake_one_that_the_other_topi
         assert_eq!(answers[..2], [ErrorCode::NotEnoughReplicas; 2], "in partition {partition}");
         assert_eq!(answers[2..], [ErrorCode::None; 3], "in partition {partition}");
     }
+    assert_eq!(send(0, idempotent(20)), ErrorCode::OutOfOrderSequenceNumber, "no refusal explains this gap");
     assert_eq!([0, 1].map(|partition| end_of(&mut client, "t", partition)), [4, 4]);
     broker.stop();
 }
