@@ -1,4 +1,4 @@
-//! Facts about the host of a result, and the speed of its disk before and after a run. Both come from the tuning crate.
+//! What a result records beside its figures: facts about the host, the speed of its disk, and the checksums of the programs.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -65,7 +65,7 @@ pub(crate) fn whole_sha256(file: &Path) -> io::Result<String> {
     Ok(hex::encode(sum.finish()))
 }
 
-/// Its first digits; `None` without the file, and after an interruption.
+/// The first digits of the SHA-256 of a file; `None` without the file, and after an interruption.
 pub fn sha256(file: &Path, flag: &AtomicBool) -> Option<String> {
     let file = file.to_path_buf();
     interrupt::on_thread(flag, Duration::ZERO, move || Some(whole_sha256(&file).ok()?[..DIGITS].to_owned()))?

@@ -7,7 +7,7 @@ use nix::sys::statvfs::Statvfs;
 pub struct DiskSpace {
     /// Bytes that this process may still use.
     pub free: u64,
-    /// Those and the bytes in use.
+    /// The free bytes and the bytes in use.
     pub total: u64,
 }
 

@@ -6,7 +6,7 @@
 //! A known producer's batch after such a refusal is held back too, so that the producer does not take the gap for a loss.
 //! Where the earlier batch may have gone elsewhere, the later one is refused at first, so that the producer sends both again in order.
 //!
-//! Its lock is taken for refusals, and while there are recent ones for the first batch of a producer in a log.
+//! Its lock is taken for refusals, and for a producer's first batch in a log after recent refusals or an undelete.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -131,7 +131,7 @@ pub(in crate::partition) struct FirstBatch {
 pub(in crate::partition) enum Earlier {
     /// Only here, so the table has it.
     Here,
-    /// By another topic that had the name. librdkafka reports it as stored if the next batch in flight is.
+    /// By another topic that had the name. librdkafka reports the refused batch as stored if the next one in flight is.
     OtherTopic,
     /// By any node, because the log has never had records.
     AnyNode,

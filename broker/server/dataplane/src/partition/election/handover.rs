@@ -7,7 +7,7 @@
 //! Outside `Resting`, `acks=1` is answered only for records that the successor has, or must have before the controller is asked. That
 //! alone makes the change safe, however late the controller acts. Appends are also held, so that none has to be sent twice, but only
 //! briefly: they hold up the whole shard. `controller/src/handover.rs` is the other side. Caller: `replication/handovers.rs`.
-//! Only a leader with a slow disk gives up the wait, and with it the `acks=1` records that its successor lacks.
+//! Only a leader with a slow disk gives up the wait. The `acks=1` records that its successor lacks then go to `lost/tails/`.
 
 use coreline_wire::ids::{BrokerId, Offset};
 
