@@ -99,14 +99,6 @@ fn is_software_name(text: &str) -> bool {
         && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
 }
 
-/// Whether the client of this connection has named librdkafka as its software.
-pub(super) fn uses_librdkafka(ctx: &RequestContext) -> bool {
-    let software = ctx.connection.client_software.borrow();
-    let Some((name, version)) = software.as_ref() else { return false };
-    // Confluent's bindings give their own names. Others may name the library only in their version.
-    name == "librdkafka" || name.starts_with("confluent-kafka-") || version.contains("rdkafka")
-}
-
 #[cfg(test)]
 mod tests {
     use kafka_protocol::protocol::Encodable;

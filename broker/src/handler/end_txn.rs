@@ -16,7 +16,6 @@ use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
-use super::api_versions::uses_librdkafka;
 use super::codec;
 use super::transactions::producer;
 
@@ -39,7 +38,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         Ok(_) => response,
         // Diverges: librdkafka also aborts a transaction that could not begin, as during a drain or after a deletion of its topic, and
         // ends at this error. It never aborts after it has asked to commit. Another client may, and must learn that it is too late.
-        Err(ErrorCode::InvalidTxnState) if !request.committed && !raises_epoch && uses_librdkafka(ctx) => response,
+        Err(ErrorCode::InvalidTxnState) if !request.committed && !raises_epoch && ctx.uses_librdkafka() => response,
         Err(error) => response.with_error_code(error.for_version(ApiKey::EndTxn, ctx.api_version).code()),
     };
     codec::encode(ctx, &response)

@@ -37,7 +37,6 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
 use super::admin::{OPERATIONS_NOT_ASKED, submit, topic_id, uuid};
-use super::api_versions::uses_librdkafka;
 use super::codec;
 use crate::controller::{ControllerRequest, NewTopic};
 
@@ -67,7 +66,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             create(shard, ctx, missing).await;
         }
     }
-    if uses_librdkafka(ctx) {
+    if ctx.uses_librdkafka() {
         outgrow_namesakes(shard, &request).await;
     }
     let rows = rows_of_answer(&shard.image(), &request, ctx.api_version);

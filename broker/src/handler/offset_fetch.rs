@@ -34,7 +34,6 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::api_versions::uses_librdkafka;
 use super::codec;
 
 /// First version with several groups.
@@ -87,7 +86,7 @@ async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: 
     let mut answer = shard.groups.fetch(asked).await;
     // After NOT_COORDINATOR, librdkafka never asks for these offsets again, and its consumer reads nothing. It retries the other code.
     // Other clients keep NOT_COORDINATOR, so that they look for another coordinator if this node is cut off.
-    if answer.error == ErrorCode::NotCoordinator && uses_librdkafka(ctx) && is_named_as_coordinator(shard, &group_id) {
+    if answer.error == ErrorCode::NotCoordinator && ctx.uses_librdkafka() && is_named_as_coordinator(shard, &group_id) {
         answer.error = ErrorCode::CoordinatorLoadInProgress;
     }
     answer.topics.retain(|(name, _)| is_named || gate.topic(name));

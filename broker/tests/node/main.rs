@@ -35,6 +35,7 @@ mod security;
 mod service;
 mod settings;
 mod several_disks;
+mod share_sessions;
 mod shrink;
 mod shrink_checks;
 mod stalled_readers;

@@ -44,6 +44,8 @@ class Client:
             "bootstrap.servers": BOOTSTRAP,
             "client.id": name,
             "topic.metadata.refresh.interval.ms": 1000,
+            # By default, librdkafka does not believe in the deletion of a topic for its first 30 s.
+            "topic.metadata.propagation.max.ms": 0,
             "retry.backoff.max.ms": 200,
             "reconnect.backoff.max.ms": 200,
             **dict(word.split("=", 1) for word in OWN),

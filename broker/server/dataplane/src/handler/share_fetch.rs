@@ -6,7 +6,7 @@
 //! or acknowledgements. As in Kafka, membership is not checked. Diverges: a group needs no heartbeat before its first fetch, and records
 //! that a quota withholds are available again at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +100,7 @@ async fn enter(api: ApiKey, shard: &Shard, ctx: &RequestContext, request: &Share
         return Err(invalid(&format!("a request may name at most {PARTITIONS_MAX} partitions")));
     }
     let wanted = request.partitions.iter().filter(|_| is_fetch).map(|(id, _)| *id).collect();
-    let change = Change { epoch, wanted, forgotten: request.forgotten.clone(), fetches: limits.max_records > 0 };
+    let change = Change { epoch, wanted, forgotten: forgotten(ctx, request), fetches: limits.max_records > 0 };
     match epoch {
         OPENING_EPOCH if !is_fetch => Err(Outcome::new(ErrorCode::InvalidShareSessionEpoch, "only a ShareFetch opens a share session")),
         OPENING_EPOCH if request.partitions.iter().any(|(_, list)| !list.is_empty()) => {
@@ -109,6 +109,18 @@ async fn enter(api: ApiKey, shard: &Shard, ctx: &RequestContext, request: &Share
         OPENING_EPOCH => Box::pin(session::open(shard, name, ctx.connection.id, &change)).await,
         _ => session::resume(shard, name, &change).await,
     }
+}
+
+/// The partitions that leave the session.
+///
+/// After an undelete, librdkafka forgets its old handle of a partition and adds the new one in the same request. By Kafka's rule the
+/// partition would leave, and the consumer would get no more records. librdkafka adds with an entry that has no acknowledgements.
+fn forgotten(ctx: &RequestContext, request: &ShareRequest) -> Vec<TopicPartition> {
+    if request.forgotten.is_empty() || !ctx.uses_librdkafka() {
+        return request.forgotten.clone();
+    }
+    let added = BTreeSet::from_iter(request.partitions.iter().filter(|(_, list)| list.is_empty()).map(|(id, _)| id));
+    request.forgotten.iter().filter(|id| !added.contains(id)).copied().collect()
 }
 
 async fn in_session(api: ApiKey, visit: &Visit<'_>, request: ShareRequest, turn: &Turn) -> Result<ShareResponse, HandlerError> {

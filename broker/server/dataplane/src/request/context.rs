@@ -61,6 +61,14 @@ impl Origin for RequestContext {
 }
 
 impl RequestContext {
+    /// Whether the client of this connection has named librdkafka as its software.
+    pub fn uses_librdkafka(&self) -> bool {
+        let software = self.connection.client_software.borrow();
+        let Some((name, version)) = software.as_ref() else { return false };
+        // Confluent's bindings give their own names. Others may name the library only in their version.
+        name == "librdkafka" || name.starts_with("confluent-kafka-") || version.contains("rdkafka")
+    }
+
     /// Ends a stage of this request.
     #[inline(always)]
     pub fn mark(&self, stage: Stage) {
