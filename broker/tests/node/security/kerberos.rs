@@ -30,6 +30,20 @@ fn refuses(broker: &Broker, token: &[u8], cause: &str) {
     broker.log.wait_for(cause).unwrap();
 }
 
+/// Another thread may still be in the library then.
+#[test]
+fn a_command_ends_with_its_exit_code_and_without_the_destructors_of_the_library() {
+    let Some(realm) = Realm::start(REALM, HOUR_SECONDS, &["root", "alice"]) else { return };
+    let broker = Broker::run(realm.broker_command("d", "SASL_PLAINTEXT", ""));
+    for (user, code) in [("root", 0), ("alice", 1)] {
+        let mut command = realm.client(address(&broker).port(), &format!("topic create of-{user} -F {user}.properties"));
+        // The dynamic linker then tells what it calls.
+        let ran = cli::feed(command.env("LD_DEBUG", "libs"), b"");
+        let calls = |step: &str| ran.err.lines().any(|line| line.contains(step) && line.contains("libgssapi_krb5"));
+        assert_eq!((ran.code, calls("calling init"), calls("calling fini")), (Some(code), true, false), "{}", ran.err);
+    }
+}
+
 #[test]
 fn a_login_with_a_keytab_or_a_cache_has_tls_rules_tokens_quotas_and_a_line_in_the_audit_log() {
     needs!("openssl", "tar");

@@ -157,6 +157,20 @@ pub(super) enum Usage {
     Accept = 2,
 }
 
+/// Lets the process end before the library's destructors run. They destroy its locks, and a thread that is still logging in would abort.
+fn skip_destructors() {
+    // SAFETY: these are the declarations of glibc, and `_exit` takes any status.
+    unsafe extern "C" {
+        fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
+        safe fn _exit(status: c_int) -> !;
+    }
+    extern "C" fn end(status: c_int, _: *mut c_void) {
+        _exit(status)
+    }
+    // SAFETY: the handler is part of the program, and does not read its argument.
+    unsafe { on_exit(end, null_mut()) };
+}
+
 impl Library {
     pub(super) fn load() -> Result<Library, Failure> {
         static LOADED: OnceLock<Result<Functions, String>> = OnceLock::new();
@@ -164,7 +178,8 @@ impl Library {
             let why = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
             format!("GSSAPI needs the library of MIT Kerberos: install the package {PACKAGES} ({why})")
         };
-        LOADED.get_or_init(|| Functions::load().map_err(explain)).as_ref().map(Library).map_err(|why| Failure::new(Cause::Other, why))
+        let loaded = LOADED.get_or_init(|| Functions::load().inspect(|_| skip_destructors()).map_err(explain));
+        loaded.as_ref().map(Library).map_err(|why| Failure::new(Cause::Other, why))
     }
 
     /// A principal. Without a realm it has the default one.
