@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the style and the types of the Python files, and runs their doctests: .ci/python.sh [PART...]
 #
-# Without arguments all parts run; `serializers` needs the packages that the tests have installed. `tools` only installs.
+# Without arguments all parts run but `serializers`, which needs the packages that the system tests install. `tools` only installs.
 # shellcheck disable=SC2317,SC2329 # The parts are called by their names.
 set -euo pipefail
 root=$(dirname "$(dirname "$(readlink -f "$0")")")
@@ -74,7 +74,7 @@ part_serializers() {
     serializers-python/main.py
 }
 
-[ $# -gt 0 ] || set -- soak migration rig single-files examples queue serializers
+[ $# -gt 0 ] || set -- soak migration rig single-files examples queue
 for part in tools "$@"; do
   declare -F "part_$part" >/dev/null || { echo "$0 has no part $part" >&2; exit 2; }
   (cd "$root"; "part_$part")

@@ -1,10 +1,8 @@
 # shellcheck shell=bash
-# What `run` and `long` share: the environment of a build from nothing, and the installation of tools on Debian.
+# What `run`, `system` and `long` share: the environment of the tests, and the installation of tools on Debian.
 
 # A test whose tool is missing fails here instead of being skipped (broker/testkit/src/machine.rs).
 export CI="${CI:-true}"
-# What only helps the next edit or a debugger makes a build from nothing slower.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=false
 PATH=$PATH:/usr/sbin:/sbin:$PWD/target/seaweedfs/bin:$PWD/target/sshd/usr/sbin:$PWD/target/kdc/usr/sbin:$PWD/target/kdc/usr/bin:$PWD/target/kubernetes/bin
 
 apt_get() {
@@ -31,6 +29,11 @@ want_compilers() {
   want cc:gcc cc:libc6-dev c++:g++ make
 }
 
+want_python() {
+  want python3
+  python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
+}
+
 # Installing openssh-server would make host keys and start a server on port 22. The tests start their own, so it is only unpacked.
 want_sshd() {
   want ssh:openssh-client
@@ -52,10 +55,10 @@ want_kdc() {
   fi
 }
 
-# All that the tests and the lints use.
+# All that the system tests use.
 want_test_tools() {
   want pkg-config kcat openssl curl strace ip:iproute2 nft:nftables mkfs.ext4:e2fsprogs javac:openjdk-17-jdk-headless mvn:maven \
-    go:golang-go node:nodejs npm python3 chromium-headless-shell jq shellcheck
+    go:golang-go node:nodejs npm chromium-headless-shell jq
   want faketime
   want prometheus
   want promtool
@@ -63,7 +66,7 @@ want_test_tools() {
   want_kdc
   # Debian has no SeaweedFS. Without micromamba, put `weed` on the PATH.
   command -v weed >/dev/null || micromamba create -y -q -p "$(readlink -m target/seaweedfs)" -c conda-forge seaweedfs=4.18
-  python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
+  want_python
 }
 
 want_containers() {

@@ -3,7 +3,6 @@
 #
 # It needs Rust, a C compiler and what every Debian has. Why not cargo-deb: it would have to be installed first, and the configuration file, the man pages
 # and the completions are made by the programs, between building and packing.
-#   --optimize       optimize the broker by a profile of its own work (optimize.sh)
 #   --programs DIR   take the programs from there instead of building them; without Rust, also the two license files that a build leaves beside them
 #   --out DIR        where the package goes [default: target/debian]
 #   --revision R     behind the version [default: the time of the commit, so that a later one is an upgrade]
@@ -11,14 +10,13 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
 
-programs='' built='' out=target/debian revision='' optimize=''
+programs='' built='' out=target/debian revision=''
 while [ $# -gt 0 ]; do
 	case "$1 ${2:+x}" in
-	"--optimize "*) optimize=yes; shift; continue ;;
 	"--programs x") programs=$2 ;;
 	"--out x") out=$2 ;;
 	"--revision x") revision=$2 ;;
-	*) sed -n '2,9s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
+	*) sed -n '2,8s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 	esac
 	shift 2
 done
@@ -26,15 +24,8 @@ done
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 
 if [ -z "$programs" ]; then
-	plain=()
-	[ -n "$optimize" ] || plain=(-p coreline-broker)
-	${CARGO:-cargo} build --release --locked -p coreline-bench -p coreline-tuning "${plain[@]}"
+	${CARGO:-cargo} build --release --locked -p coreline-broker -p coreline-bench -p coreline-tuning
 	programs=${CARGO_TARGET_DIR:-target}/release built=yes
-fi
-if [ -n "$optimize" ]; then
-	"$here/optimize.sh" "$programs/coreline-bench" "${CARGO_TARGET_DIR:-target}/optimized"
-	cp "$programs/coreline-tune" "${CARGO_TARGET_DIR:-target}/optimized"
-	programs=${CARGO_TARGET_DIR:-target}/optimized
 fi
 
 root=$(mktemp -d)

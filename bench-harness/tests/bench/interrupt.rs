@@ -44,7 +44,7 @@ const MOMENTS: [(&str, ApiKey, u64, &[&str]); 10] = [
 ];
 
 #[test]
-fn every_wait_of_a_run_ends_soon_with_a_result_that_says_so() {
+fn an_interruption_in_any_wait_gives_a_result_that_says_so() {
     let _turn = turn::shared();
     std::thread::scope(|scope| {
         for (moment, api, number, set) in MOMENTS {
@@ -137,7 +137,7 @@ fn every_command_writes_what_it_has_and_ends_with_130() {
 /// A server that never serves, and notes that it was started.
 #[test]
 #[allow(clippy::disallowed_methods)] // Between looks for a file that another process makes.
-fn the_wait_for_a_server_that_is_started_ends_soon_too() {
+fn so_does_one_in_the_wait_for_a_server_that_is_started() {
     let _turn = turn::shared();
     std::thread::scope(|scope| {
         for command in ["run", "slo", "compare"] {

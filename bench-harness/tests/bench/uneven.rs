@@ -16,14 +16,8 @@ use tempfile::TempDir;
 
 use crate::schema_check;
 
-/// Topics do not wait for the disk unless they ask for it, and a node that is slow keeps its partitions.
-const SETTINGS: [&str; 5] = [
-    "log.durability.class=memory",
-    "journal.memory.dir=",
-    "broker.session.timeout.ms=60000",
-    "cluster.election.timeout.ms=1200",
-    "broker.probation.enable=false",
-];
+/// Topics do not wait for the disk unless they ask for it.
+const SETTINGS: [&str; 2] = ["log.durability.class=memory", "journal.memory.dir="];
 const PASSWORD: &str = "long-enough-1";
 
 /// The nodes are given by their index. The id of a node is one more.

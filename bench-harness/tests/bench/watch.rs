@@ -81,7 +81,7 @@ impl Watcher {
 #[test]
 fn it_names_a_stopped_node_outlives_the_cluster_and_follows_a_new_node() {
     let Some(coreline) = beside::coreline() else { return };
-    let mut cluster = Cluster::empty(&coreline);
+    let mut cluster = Cluster::with_real_timeouts(&coreline);
     cluster.shards = vec![1; 4];
     cluster.found(3);
     let mut watcher = Watcher::start(&cluster.address(0));

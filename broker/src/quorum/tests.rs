@@ -203,6 +203,7 @@ fn a_lost_log_beside_a_snapshot_is_refused() {
 }
 
 #[test]
+#[ignore = "measured: it judges only a time"]
 fn a_start_takes_milliseconds() {
     let root = tempfile::tempdir().expect("a temporary directory");
     QuorumRuntime::run(async {

@@ -15,13 +15,24 @@ use crate::process::{self, Ended};
 
 /// With the default, a start writes 128 MiB of zeros, which also delays the flushes of every other test.
 pub const SMALL_JOURNAL: &str = "journal.file.bytes=4194304";
-/// With the default, a node that a test or a busy host has held up twice stays out of the ISRs for half a minute.
-pub(crate) const SHORT_PROBATION: &str = "replica.slow.return.ms=500";
+/// A busy host holds a debug build up for seconds. With these settings, no node of a cluster counts as failed for that. A node that has
+/// ended is still noticed at once.
+const PATIENT: [&str; 4] = [
+    "broker.session.timeout.ms=60000",
+    "replica.lag.time.max.ms=60000",
+    "cluster.election.timeout.ms=1200",
+    "broker.probation.enable=false",
+];
 const SERVE: [&str; 6] = ["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir"];
 
 /// The program to serve with: `CORELINE_INTEROP_BINARY` if it is set, such as an optimized or an older build, else `own`.
 pub fn chosen(own: &str) -> String {
     std::env::var("CORELINE_INTEROP_BINARY").unwrap_or_else(|_| own.to_owned())
+}
+
+/// Gives a node the patient timeouts. A later `--set` overrides them.
+pub(crate) fn be_patient(command: &mut Command) {
+    command.args(PATIENT.iter().flat_map(|setting| ["--set", setting]));
 }
 
 /// A command for the broker with its log collected; no arguments yet.
@@ -82,8 +93,12 @@ impl Broker {
 
     /// Starts a command that has all its arguments, and waits until the broker is ready.
     pub fn run(mut command: Command) -> Broker {
+        let is_in_cluster = command.get_args().any(|word| word == "--join");
+        if is_in_cluster {
+            be_patient(&mut command);
+        }
         let ((child, log), nowhere) = (spawn(&mut command), SocketAddr::from(([127, 0, 0, 1], 0)));
-        let expected = command.get_args().any(|word| word == "--join").then(ExpectedErrors::default);
+        let expected = is_in_cluster.then(ExpectedErrors::default);
         // Made first, so that a process that never gets ready is killed too.
         let mut broker = Broker { addr: nowhere, admin: nowhere, child: Ended(child), log, expected };
         if broker.log.wait_for(" ready").is_none() {

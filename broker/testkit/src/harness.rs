@@ -170,8 +170,7 @@ impl Broker {
             command.args(["--set", setting]);
         }
         if self.nodes.len() > 1 {
-            // A busy host holds a debug build for longer than the default allows, and requests to the controller fail at each election.
-            command.args(["--set", "cluster.election.timeout.ms=1200", "--set", broker::SHORT_PROBATION]);
+            broker::be_patient(&mut command);
         }
         for setting in &self.settings {
             command.args(["--set", setting]);

@@ -6,7 +6,8 @@
 //! | a cluster, with faults | `nodes`, `namespaces` |
 //! | brokers for stock clients, or Apache Kafka in their place | `harness`, `kafka` |
 //! | single requests, or the command line | `frames`, `cli` |
-//! | load with a check of every record, on real or simulated sockets | `client`, `load`, `member`, `transactor`, `history` |
+//! | load with a check of every record, on real or simulated sockets | `traffic`, `client`, `load`, `member`, `transactor`, `history` |
+//! | to run the commands of a page | `tour` |
 //! | the committed records of a response, as Java and librdkafka find them | `aborts` |
 //! | a Kerberos realm | `kdc` |
 //! | a far or narrow network | `relay` |
@@ -73,6 +74,10 @@ pub mod share;
 pub mod sockets;
 #[cfg(feature = "brokers")]
 pub mod toolchain;
+#[cfg(feature = "brokers")]
+pub mod tour;
+#[cfg(feature = "brokers")]
+pub mod traffic;
 #[cfg(feature = "brokers")]
 pub mod transactor;
 

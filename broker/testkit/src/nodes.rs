@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use coreline_storage::io::sim::Rng;
 use futures_lite::future::block_on;
@@ -28,11 +28,15 @@ use crate::{PATIENCE, broker, cli, kafka, waiting};
 const LOG_LINES: usize = 150;
 /// Settings of every node: less disk space, groups that form at once, and a short probation for a node that is paused again and again.
 const SETTINGS: [&str; 4] =
-    [broker::SMALL_JOURNAL, "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0", broker::SHORT_PROBATION];
+    [broker::SMALL_JOURNAL, "offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=0", "replica.slow.return.ms=500"];
 
 /// Prints a result, also if the test harness captures the output.
 pub fn report(line: &str) {
     let _ = writeln!(std::io::stderr(), "cluster: {line}");
+}
+
+pub(crate) fn test_name() -> String {
+    std::thread::current().name().unwrap_or_default().to_owned()
 }
 
 /// The addresses and the process of a node, also for the brokers of `harness.rs`.
@@ -85,7 +89,7 @@ impl Node {
 /// The nodes of one trial. Dropping it kills them, and fails the trial if one has logged an unexpected error.
 pub struct Cluster {
     pub sockets: Sockets,
-    /// `CORELINE_SEED`, or a new one.
+    /// `CORELINE_SEED`, or one that follows from the name of the test.
     pub seed: u64,
     pub rng: Rng,
     /// Further arguments of the nodes that start from now on.
@@ -103,14 +107,24 @@ pub struct Cluster {
     /// This build's `coreline`.
     own_program: String,
     expected: ExpectedErrors,
+    is_patient: bool,
     _turn: Turn,
 }
 
 impl Cluster {
-    /// A cluster without nodes.
+    /// A cluster without nodes. They will have patient timeouts, so a node that stands still or is cut off keeps its partitions.
     pub fn empty(program: &str) -> Cluster {
-        let _turn = turn::shared();
-        let seed = number("CORELINE_SEED").unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_micros().into());
+        Cluster::new(program, true, turn::shared())
+    }
+
+    /// The same with the product's timeouts, for a test of failure detection. Other clusters would hold its nodes up, so it runs alone.
+    pub fn with_real_timeouts(program: &str) -> Cluster {
+        Cluster::new(program, false, turn::alone())
+    }
+
+    fn new(program: &str, is_patient: bool, _turn: Turn) -> Cluster {
+        let of_name = || test_name().bytes().fold(0, |seed, byte| (seed * 31 + u64::from(byte)) % 1_000_003);
+        let seed = number("CORELINE_SEED").unwrap_or_else(of_name);
         let (nodes, expected, arguments, namespaces) = Default::default();
         Cluster {
             sockets: Sockets::new(),
@@ -125,6 +139,7 @@ impl Cluster {
             dir: tempfile::tempdir().unwrap(),
             own_program: program.to_owned(),
             expected,
+            is_patient,
             _turn,
         }
     }
@@ -198,6 +213,9 @@ impl Cluster {
         } else {
             let shards = self.shards.get(node).copied().unwrap_or((1 + node % 2).min(cores));
             self.nodes[node].serve(&mut command, &self.data_dir(node), shards);
+            if self.is_patient {
+                broker::be_patient(&mut command);
+            }
             command.args(SETTINGS.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
             command.envs(self.environment.clone());
         }
@@ -373,8 +391,9 @@ impl Drop for Cluster {
             eprintln!("logs and data are in {}", self.dir.path().display());
         }
         let rounds = number("CORELINE_ROUNDS").map_or(String::new(), |rounds| format!("CORELINE_ROUNDS={rounds} "));
-        let trial = std::thread::current().name().unwrap_or_default().to_owned();
-        eprintln!("repeat it with CORELINE_SEED={} {rounds}cargo test -p coreline-broker --test cluster {trial}", self.seed);
+        let file = std::env::current_exe().unwrap_or_default().file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let program = file.split('-').next().unwrap_or_default();
+        eprintln!("repeat it with CORELINE_SEED={} {rounds}cargo test --workspace --test {program} {}", self.seed, test_name());
         match complaint {
             Some(complaint) if !std::thread::panicking() => panic!("{complaint}"),
             Some(complaint) => eprintln!("{complaint}"),

@@ -119,9 +119,6 @@ fn work(kills: usize) {
     let settings =
         times.iter().map(|time| format!("group.share.{time}")).chain(["share.coordinator.state.topic.num.partitions=3".to_owned()]);
     cluster.arguments.extend(settings.flat_map(|setting| ["--set".to_owned(), setting]));
-    // A new leader counts the open deliveries again, so leaders must not move merely because the host is busy.
-    let steady = ["broker.probation.enable=false", "cluster.election.timeout.ms=1200", "broker.session.timeout.ms=60000"];
-    cluster.arguments.extend(steady.into_iter().flat_map(|setting| ["--set", setting]).map(str::to_owned));
     cluster.found(3);
     cluster.coreline(&["topic", "create", NAME, "-p", "4", "-c", "compression.type=lz4"]);
     cluster.coreline(&["topic", "create", LETTERS, "-c", "errors.deadletterqueue.group.enable=true"]);

@@ -20,7 +20,7 @@ use crate::failover::plain_leader;
 use crate::page::steps;
 use crate::signs::{fails_with, get, wait_for_problem};
 use crate::times::{judge, rounds};
-use crate::traffic::{TOPIC, Traffic};
+use coreline_testkit::traffic::{TOPIC, Traffic};
 
 const DISK_BYTES: u64 = 512 << 20;
 
@@ -140,7 +140,7 @@ impl Drop for Frozen {
 fn a_node_whose_disk_hangs_leaves_and_returns() {
     needs!("mount", "umount", "mkfs.ext4", "fsfreeze");
     on_own_thread(|| {
-        let mut cluster = Cluster::empty(CORELINE);
+        let mut cluster = Cluster::with_real_timeouts(CORELINE);
         if let Err(why) = make_disks(&cluster).and_then(|()| run(Command::new("fsfreeze").arg("-V"))) {
             return skipped(&format!("this machine cannot freeze file systems on loop devices: {why}"));
         }

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 
 use crate::CORELINE;
 use crate::times::{judge, rounds};
-use crate::traffic::{PARTITIONS, TOPIC, Traffic};
+use coreline_testkit::traffic::{PARTITIONS, TOPIC, Traffic};
 
 /// Kills nodes and starts them again. Returns the time until all partitions accepted writes; with a majority left, before the restart.
 fn kill_and_restart(cluster: &mut Cluster, traffic: &mut Traffic, nodes: &[usize]) -> Duration {
@@ -56,8 +56,8 @@ fn pause_and_continue(cluster: &mut Cluster, traffic: &mut Traffic) {
 
 #[test]
 fn paused_and_killed_leaders_and_controllers_lose_nothing() {
-    let _turn = speed::is_judged().then(turn::alone);
-    let mut cluster = Cluster::start(CORELINE, 3);
+    let mut cluster = Cluster::with_real_timeouts(CORELINE);
+    cluster.found(3);
     let mut traffic = Traffic::start(&mut cluster);
     pause_and_continue(&mut cluster, &mut traffic);
     let mut times = |rounds, choose: fn(&mut Cluster) -> Vec<usize>| -> Vec<Duration> {

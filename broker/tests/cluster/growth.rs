@@ -7,7 +7,7 @@ use coreline_testkit::nodes::Cluster;
 use futures_lite::future::block_on;
 
 use crate::CORELINE;
-use crate::traffic::{PARTITIONS, TOPIC, Traffic};
+use coreline_testkit::traffic::{PARTITIONS, TOPIC, Traffic};
 
 /// The replicas of each partition of a topic.
 fn replicas(cluster: &Cluster, topic: &str) -> Result<Vec<Vec<i32>>, String> {

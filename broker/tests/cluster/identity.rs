@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use coreline_testkit::nodes::Cluster;
+use coreline_testkit::waiting::wait_until;
 use nix::sys::signal::Signal;
 
 use crate::CORELINE;
@@ -139,8 +140,7 @@ fn take_snapshot(cluster: &Cluster, node: usize) {
     let dir = cluster.data_dir(node);
     cluster.signal(node, Signal::SIGSTOP);
     // A call that was under way may still rename a file.
-    let is_copied = |_| Command::new("cp").arg("-aT").args([&dir, &dir.with_extension("copy")]).status().unwrap().success();
-    assert!((0..3).any(is_copied));
+    wait_until("a whole copy", || Command::new("cp").arg("-aT").args([&dir, &dir.with_extension("copy")]).status().unwrap().success());
     cluster.signal(node, Signal::SIGCONT);
 }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::times::rounds;
-use crate::traffic::Traffic;
+use coreline_testkit::traffic::Traffic;
 
 #[test]
 fn nodes_that_are_killed_and_return_in_the_other_mode_lose_nothing() {

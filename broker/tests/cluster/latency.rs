@@ -42,7 +42,7 @@ fn a_stopped_follower_a_waiting_coordinator_and_a_frozen_disk_are_told_apart() {
 }
 
 fn trial() {
-    let mut cluster = Cluster::empty(CORELINE);
+    let mut cluster = Cluster::with_real_timeouts(CORELINE);
     let disks = make_disks(&cluster);
     cluster.arguments.extend(["--set", "broker.session.timeout.ms=20000", "--set", "journal.max.bytes=16777216"].map(String::from));
     cluster.found(3);

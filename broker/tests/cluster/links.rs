@@ -11,7 +11,7 @@ use coreline_testkit::nodes::Cluster;
 use crate::CORELINE;
 use crate::failover::plain_leader;
 use crate::times::{judge, rounds};
-use crate::traffic::Traffic;
+use coreline_testkit::traffic::Traffic;
 
 #[test]
 fn a_leader_that_is_deaf_mute_or_cut_off_loses_nothing() {
@@ -20,7 +20,7 @@ fn a_leader_that_is_deaf_mute_or_cut_off_loses_nothing() {
 }
 
 fn trial() {
-    let mut cluster = Cluster::empty(CORELINE);
+    let mut cluster = Cluster::with_real_timeouts(CORELINE);
     match Namespaces::enter(3) {
         Ok(namespaces) => cluster.namespaces = Some(namespaces),
         Err(why) => return skipped(&format!("this machine allows no network namespaces with nft: {why}")),

@@ -3,8 +3,8 @@
 //! | variable | meaning |
 //! |---|---|
 //! | `CORELINE_ROUNDS` | how often each trial repeats its fault |
-//! | `CORELINE_SEED` | chooses nodes and records; a failure prints it |
-//! | `CORELINE_TIME_FACTOR` | multiplies the time limits, 5 by default and 1 in `.ci/long`; losses are never tolerated |
+//! | `CORELINE_SEED` | chooses nodes and records; by default it follows from the trial's name |
+//! | `CORELINE_TIME_FACTOR` | enforces the time limits, multiplied by this number; losses are never tolerated |
 //! | `CORELINE_KEEP` | keeps logs and data of a failed trial |
 //! | `CORELINE_INTEROP_BINARY` | another build of the broker: an optimized one, or an older one |
 //! | `CORELINE_INTEROP_TARGET=kafka`, `KAFKA_LIBS=DIR` | the control: the trials against Apache Kafka; times are only printed |
@@ -69,7 +69,6 @@ mod tier_pairs;
 mod tier_store;
 mod tier_trial;
 mod times;
-mod traffic;
 mod transactions;
 mod troubleshooting;
 mod undelete;

@@ -47,7 +47,7 @@ pub(crate) struct Writers {
 impl Site {
     /// `None` if this machine cannot run it.
     fn start() -> Option<Site> {
-        let (mut cluster, is_delayed) = (Cluster::empty(CORELINE), Arc::new(AtomicBool::new(false)));
+        let (mut cluster, is_delayed) = (Cluster::with_real_timeouts(CORELINE), Arc::new(AtomicBool::new(false)));
         let redirected = Namespaces::enter(3).and_then(|namespaces| {
             for (from, node) in [(SLOW, 0), (SLOW, 1), (0, SLOW), (1, SLOW)] {
                 for to in [9092, 9093].map(|port| format!("{}:{port}", host(node))) {
@@ -167,8 +167,7 @@ impl Drop for Writers {
 #[test]
 fn a_follower_that_pauses_is_counted_and_named_without_an_objective_and_its_leaders_kill_loses_nothing() {
     let mut cluster = Cluster::empty(CORELINE);
-    // Neither probation nor the end of a session is to take it out of the ISR.
-    let settings = ["replica.commit.wait.ms=1", "balance.mode=off", "broker.session.timeout.ms=6000"];
+    let settings = ["replica.commit.wait.ms=1", "balance.mode=off"];
     cluster.arguments.extend(settings.into_iter().flat_map(|setting| ["--set", setting]).map(String::from));
     cluster.found(3);
     cluster.coreline(&["topic", "create", TOPIC, "-p", "1", "-r", "3"]);

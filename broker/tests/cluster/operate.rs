@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::catch_up::catch_up;
-use crate::traffic::Traffic;
+use coreline_testkit::traffic::Traffic;
 
 /// Runs a line through the first running node. Waits get a limit, so that a trial fails instead of hanging.
 pub(crate) fn run(cluster: &Cluster, line: &str) -> Result<String, String> {

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::CORELINE;
 use crate::times::rounds;
-use crate::traffic::{TOPIC, Traffic};
+use coreline_testkit::traffic::{TOPIC, Traffic};
 
 const WRITERS: usize = 4;
 

@@ -18,7 +18,7 @@ use crate::CORELINE;
 use crate::disks::Frozen;
 use crate::page::{steps, wait_for_finding};
 use crate::signs::wait_for_problem;
-use crate::traffic::{TOPIC, Traffic};
+use coreline_testkit::traffic::{TOPIC, Traffic};
 
 /// It has two shards.
 const NODE: usize = 1;
@@ -100,7 +100,7 @@ fn so_does_the_disk_with_the_metadata_log() {
 /// The directory has the partitions of this parity.
 fn hang_and_fail(dir_of: fn(&Cluster) -> PathBuf, parity: i32) {
     needs!("mount", "umount", "mkfs.ext4", "fsfreeze");
-    let mut cluster = Cluster::empty(CORELINE);
+    let mut cluster = Cluster::with_real_timeouts(CORELINE);
     let (dir, image) = (dir_of(&cluster), second(&cluster).with_extension("image"));
     let mount = || run(Command::new("mount").args(["-o", "loop"]).args([&image, &dir]));
     let unmount = |cluster: &mut Cluster| cluster.wait_for("a file system that is not in use", |_| run(Command::new("umount").arg(&dir)));

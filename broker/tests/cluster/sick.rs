@@ -13,7 +13,7 @@ use nix::sys::signal::Signal;
 
 use crate::CORELINE;
 use crate::times::judge;
-use crate::traffic::{PARTITIONS, TOPIC, Traffic};
+use coreline_testkit::traffic::{PARTITIONS, TOPIC, Traffic};
 
 /// One thread of a node, stopped as by a blocking call until this is dropped.
 struct Stuck(libc::pid_t);
@@ -59,7 +59,7 @@ fn a_node_with_a_stuck_shard_hangs_up_gives_way_and_returns() {
     if kafka::is_target() || std::thread::available_parallelism().is_ok_and(|cores| cores.get() < 2) {
         return skipped("it needs a Coreline node with two shards");
     }
-    let mut cluster = Cluster::empty(CORELINE);
+    let mut cluster = Cluster::with_real_timeouts(CORELINE);
     cluster.shards = vec![2; 3];
     cluster.found(3);
     let mut traffic = Traffic::start(&mut cluster);

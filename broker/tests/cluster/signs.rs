@@ -117,7 +117,7 @@ fn a_user_gets_the_whole_verdict_or_none_and_does_not_wait_for_rights() {
 
 /// Four nodes with a partition of `t` each. Every partition has three records, and the group `g` has read the first.
 fn four_nodes_with_a_group() -> Cluster {
-    let mut cluster = Cluster::empty(CORELINE);
+    let mut cluster = Cluster::with_real_timeouts(CORELINE);
     cluster.arguments = ["--set", "offsets.topic.replication.factor=2"].map(String::from).into();
     cluster.found(4);
     run(&cluster, 0, "topic create t -p 4 -r 1").unwrap();

@@ -8,7 +8,7 @@ use coreline_testkit::nodes::{Cluster, report};
 use coreline_testkit::transactor::Transactor;
 
 use crate::CORELINE;
-use crate::traffic::Traffic;
+use coreline_testkit::traffic::Traffic;
 
 const LEDGER: &str = "ledger";
 /// After a kill the odds are even, so a version that wins none of these cannot win.
@@ -82,7 +82,7 @@ fn topics_that_are_deleted_during_an_upgrade_come_back() {
 
 impl Upgrade {
     fn start(old: String) -> Upgrade {
-        let mut cluster = Cluster::empty(CORELINE);
+        let mut cluster = Cluster::with_real_timeouts(CORELINE);
         cluster.program = Some(old.clone());
         cluster.arguments = ["--set", "transaction.state.log.num.partitions=3"].map(String::from).into();
         // Unequal enough for other layouts than the older release knows.

@@ -1,7 +1,7 @@
 //! The admin APIs of a real process: sizes on the disk, the quorum, settings of groups and subscriptions and features over a restart, log
 //! levels.
 //!
-//! What each request answers to bad input is held by `differential/mod.rs`.
+//! What each request answers to bad input is held by `smoke/differential/mod.rs`.
 
 use bytes::Bytes;
 use coreline_testkit::frames::ask;

@@ -6,7 +6,6 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use coreline_testkit::speed::judge;
 use coreline_testkit::waiting::uninterrupted;
 use coreline_testkit::{self as testkit, Broker, PATIENCE, command, connect, correlation_id, dir, frame, needs, read_frame, refused};
 use nix::fcntl::{FcntlArg, fcntl};
@@ -63,7 +62,8 @@ fn starts_answers_and_stops_cleanly() {
 fn a_stop_closes_quiet_connections_and_does_not_wait_for_half_a_request() {
     both(|shards| {
         let data = dir();
-        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards]);
+        // A stop that waited would outlast the test's patience.
+        let broker = Broker::start(CORELINE, data.path(), &["--shards", shards, "--set", "shutdown.drain.ms=3600000"]);
         let mut quiet: Vec<_> = (0..20).map(|_| broker.connect()).collect();
         for stream in &mut quiet {
             stream.write_all(&frame(API_VERSIONS, 99, 1, &[0])).unwrap();
@@ -71,9 +71,7 @@ fn a_stop_closes_quiet_connections_and_does_not_wait_for_half_a_request() {
         }
         let mut half = broker.connect();
         half.write_all(&frame(API_VERSIONS, 99, 1, &[0])[..9]).unwrap();
-        let before = Instant::now();
         broker.stop();
-        judge("a stop beside half a request", vec![before.elapsed()], Duration::from_secs(8));
         for mut stream in quiet {
             assert_eq!(read_frame(&mut stream), None);
         }

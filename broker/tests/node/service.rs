@@ -58,6 +58,27 @@ fn the_seccomp_profile_has_every_call_of_a_start_a_recovery_and_a_stop() {
 }
 
 #[test]
+fn root_is_refused_the_directory_of_another_users_broker() {
+    if !nix::unistd::geteuid().is_root() {
+        return machine::skipped("needs root");
+    }
+    let data = dir();
+    let give = |path: &std::path::Path| std::os::unix::fs::chown(path, Some(54_321), None).unwrap();
+    // Root's own files may lie in a volume of another user.
+    give(data.path());
+    for _ in 0..2 {
+        Broker::start(CORELINE, data.path(), &["--shards=1"]).stop();
+    }
+    give(&data.path().join("meta.a"));
+    let path = data.path().to_str().unwrap();
+    let (code, said) =
+        coreline_testkit::refused(CORELINE, &["--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0", "--data-dir", path], |_| {});
+    assert!(code != Some(0) && said.concat().contains("sudo -u '#54321'"), "{said:?}");
+    // A check of the settings writes nothing, so root may run it.
+    cli::run(CORELINE, "127.0.0.1:1", &["config", "--data-dir", path], "").ok();
+}
+
+#[test]
 fn shards_leave_a_limited_amount_of_locked_memory_to_rings() {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     if release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([6, 14]) {

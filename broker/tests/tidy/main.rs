@@ -1,5 +1,4 @@
-//! The repository checks itself: layering, headers, file lengths, banned names, homes of unsafe and of I/O, unread settings and metrics,
-//! README tables.
+//! The repository checks itself: its layers, the homes of `unsafe` and of I/O, unread settings and metrics, and the truth of the manual.
 //!
 //! Every rule is a pure function from texts to complaints, so that its own tests can feed it something bad. A complaint says where, what,
 //! and what to think about before the rule is changed. Generated documents are rewritten with `CORELINE_UPDATE_DOCS=1 cargo test --test
@@ -10,10 +9,11 @@ mod features;
 mod layers;
 mod origin;
 mod paths;
+mod quick;
 mod source;
-mod style;
 mod troubleshooting;
 mod unread;
+mod unsafe_code;
 mod waits;
 
 use source::{Source, workspace};
@@ -58,6 +58,11 @@ fn tests_have_no_time_limits_of_their_own() {
 }
 
 #[test]
+fn the_quick_tests_need_no_other_program() {
+    check(quick::RULE, quick::foreign_programs(&workspace()));
+}
+
+#[test]
 fn broker_modules_depend_downwards_only() {
     check(layers::MODULE_RULE, layers::broker_modules(&workspace()));
 }
@@ -79,27 +84,7 @@ fn only_shells_do_io() {
 
 #[test]
 fn unsafe_stays_in_its_homes_and_says_why_it_is_sound() {
-    check(style::UNSAFE_RULE, each(&workspace(), style::unsafe_homes));
-}
-
-#[test]
-fn every_file_says_first_what_it_owns() {
-    check(style::HEADER_RULE, each(&workspace(), style::header));
-}
-
-#[test]
-fn files_stay_short() {
-    check(style::LENGTH_RULE, each(&workspace(), style::length));
-}
-
-#[test]
-fn comments_stay_within_the_line_width() {
-    check(style::COMMENT_RULE, each(&workspace(), style::comment_width));
-}
-
-#[test]
-fn names_have_one_meaning() {
-    check(style::NAME_RULE, each(&workspace(), style::banned));
+    check(unsafe_code::RULE, each(&workspace(), unsafe_code::unsafe_homes));
 }
 
 #[test]

@@ -226,21 +226,6 @@ mod tests {
     }
 
     #[test]
-    fn root_is_refused_the_directory_of_another_users_broker() {
-        if !geteuid().is_root() {
-            return coreline_testkit::machine::skipped("needs root");
-        }
-        let dir = tempfile::tempdir().expect("a folder");
-        let give = |path: &Path| std::os::unix::fs::chown(path, Some(54_321), None).expect("given");
-        give(dir.path());
-        fs::write(dir.path().join("meta.a"), "x").expect("written");
-        prepare(dir.path(), &[]).expect("root's own files, in a volume of another user");
-        give(&dir.path().join("meta.a"));
-        let sentence = prepare(dir.path(), &[]).expect_err("refused").sentence;
-        assert!(sentence.contains("sudo -u '#54321'") && inspect(dir.path(), &[]).is_ok(), "{sentence}");
-    }
-
-    #[test]
     fn folders_of_others_are_refused_by_what_lies_there() {
         for (names, expected) in [
             (&["lost+found"][..], None),

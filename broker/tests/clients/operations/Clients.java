@@ -7,6 +7,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.SplittableRandom;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
@@ -93,7 +94,7 @@ public final class Clients {
 
     private ProducerRecord<String, String> next(KafkaProducer<String, String> producer) {
         long number = NUMBER.incrementAndGet();
-        int partition = (int) (Math.random() * producer.partitionsFor(topic).size());
+        int partition = new SplittableRandom(number).nextInt(producer.partitionsFor(topic).size());
         return new ProducerRecord<>(topic, partition, null, name + ":" + number);
     }
 

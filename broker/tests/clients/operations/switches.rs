@@ -40,8 +40,6 @@ impl Site {
                 format!("advertised.listeners=PLAINTEXT://{plain},NEAR://{own},FAR://{relay}"),
                 "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,NEAR:SASL_SSL,FAR:SASL_SSL".to_owned(),
                 format!("ssl.keystore.location={}", home.join("node.pem").display()),
-                // Six debug builds share the CPUs with other tests.
-                "cluster.election.timeout.ms=1200".to_owned(),
                 "authorization.mode=on".to_owned(),
                 "insecure.listeners=CLUSTER,PLAINTEXT".to_owned(),
                 "super.users=User:ANONYMOUS;User:admin".to_owned(),

@@ -16,13 +16,9 @@ use crate::CORELINE;
 
 const TOPIC: &str = "orders";
 const NODES: usize = 3;
-const SETTINGS: [&str; 12] = [
+const SETTINGS: [&str; 9] = [
     // The trial says when the name passes to a new topic.
     "auto.create.topics.enable=false",
-    // A busy host is no fault of a node.
-    "cluster.election.timeout.ms=1200",
-    "broker.session.timeout.ms=60000",
-    "broker.probation.enable=false",
     "log.segment.delete.delay.ms=3600000",
     "transaction.state.log.num.partitions=2",
     "share.coordinator.state.topic.num.partitions=2",

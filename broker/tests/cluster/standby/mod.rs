@@ -42,7 +42,6 @@ impl Site {
             "transaction.state.log.num.partitions=3",
             "log.cleaner.backoff.ms=100",
             "remote.log.manager.task.interval.ms=200",
-            "cluster.election.timeout.ms=1200",
         ];
         cluster.arguments = settings.iter().flat_map(|setting| ["--set", setting]).map(str::to_owned).collect();
         cluster.arguments.push("--cluster-id=c3RhbmRieS1jbHVzdGVyMQ".to_owned());

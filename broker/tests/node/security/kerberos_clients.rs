@@ -88,8 +88,7 @@ fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_t
     let Some(realm) = Realm::start("EXAMPLE.COM", TICKET.as_secs(), &["root", "java", "kcat"]) else { return };
     let ports = [(); 3].map(|()| format!("127.0.0.1:{}", probe::free_port()));
     let command = |id: usize| {
-        let lines =
-            format!("connections.max.reauth.ms={}\ninsecure.listeners=CLUSTER\nbroker.session.timeout.ms=20000", SESSION.as_millis());
+        let lines = format!("connections.max.reauth.ms={}\ninsecure.listeners=CLUSTER", SESSION.as_millis());
         let mut command = realm.broker_command(&id.to_string(), "SASL_PLAINTEXT", &lines);
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command

@@ -23,7 +23,7 @@ fn nodes_copy_records_over_tls_and_let_nobody_else_in() {
     let for_clients = format!("ssl.keystore.location={}", clients.issue("server", "/CN=server").keystore);
     let command = |id: usize, keystore: &str| -> Command {
         let own = [format!("cluster.ssl.keystore.location={keystore}"), format!("cluster.ssl.truststore.location={}", nodes.truststore())];
-        let settings = [&own[0], &own[1], &for_clients, "broker.session.timeout.ms=20000", "tail.memory.bytes=1048576"];
+        let settings = [&own[0], &own[1], &for_clients, "tail.memory.bytes=1048576"];
         let mut command = server::command(&data.path().join(id.to_string()), &[("TLS", "SSL")], &settings);
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command

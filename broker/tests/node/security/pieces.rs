@@ -3,9 +3,8 @@
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use coreline_testkit::speed::judge;
 use coreline_testkit::{Broker, connect, dir, needs};
 
 use super::certificates::Authority;
@@ -43,10 +42,12 @@ impl Read for Halting {
 }
 
 /// Runs a test on a connection without TLS and on one with it; it gets a function that produces a record of some size.
-fn both(settings: &[&str], stops: &[usize], pause: Duration, test: impl Fn(&mut dyn FnMut(usize))) {
+fn both(settings: &[&str], variables: &[(&str, &str)], stops: &[usize], pause: Duration, test: impl Fn(&mut dyn FnMut(usize))) {
     let (data, authority) = (dir(), Authority::new("ca"));
     let keystore = format!("ssl.keystore.location={}", authority.issue("server", "/CN=server").keystore);
-    let broker: Broker = server::start(data.path(), &[("TLS", "SSL")], &[settings, &[&keystore]].concat());
+    let mut command = server::command(data.path(), &[("TLS", "SSL")], &[settings, &[&keystore]].concat());
+    command.envs(variables.iter().copied());
+    let broker = Broker::run(command);
     coreline(data.path(), &format!("topic create t -b {}", broker.addr)).unwrap();
     let halting = |address| {
         let socket = connect(address);
@@ -65,17 +66,12 @@ fn both(settings: &[&str], stops: &[usize], pause: Duration, test: impl Fn(&mut 
 #[test]
 fn the_last_byte_of_a_big_request_wakes_the_broker() {
     needs!("openssl");
-    // The first pause is inside a record of TLS. A broker that waited for too much would go on at its next sweep, once a second.
-    both(&["log.durability.class=memory"], &[40_000, 1], Duration::from_millis(5), |produce| {
-        let took = (0..20).map(|round| {
-            let began = Instant::now();
-            produce([50_000, 64_000, 300_000, 900_000][round % 4]);
+    // The first pause is inside a record of TLS. Without its sweep, a broker that waits for too many bytes never answers.
+    both(&["log.durability.class=memory"], &[("CORELINE_NO_SWEEP", "1")], &[40_000, 1], Duration::from_millis(5), |produce| {
+        for len in [50_000, 64_000, 300_000, 900_000].repeat(2) {
+            produce(len);
             produce(10);
-            began.elapsed()
-        });
-        let mut took: Vec<Duration> = took.collect();
-        took.sort();
-        judge("the median request in pieces", vec![took[10]], Duration::from_millis(900));
+        }
     });
 }
 
@@ -83,5 +79,5 @@ fn the_last_byte_of_a_big_request_wakes_the_broker() {
 fn a_slow_client_is_not_idle_although_it_wakes_nobody() {
     needs!("openssl");
     let stops: Vec<usize> = (1..=60).rev().map(|step| 100_000 + 100 * step).collect();
-    both(&["connections.max.idle.ms=4000"], &stops, Duration::from_millis(100), |produce| produce(200_000));
+    both(&["connections.max.idle.ms=4000"], &[], &stops, Duration::from_millis(100), |produce| produce(200_000));
 }

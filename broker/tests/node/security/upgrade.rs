@@ -17,7 +17,7 @@ const SASL: &[(&str, &str)] = &[("SASL", "SASL_PLAINTEXT")];
 const FOLDERS: [&str; 4] = ["d", "e", "f", "g"];
 
 fn command(home: &Path, ports: &[String; 4], node: usize, program: &str, listeners: &[(&str, &str)]) -> Command {
-    let settings = ["insecure.listeners=CLUSTER", "broker.session.timeout.ms=20000", testkit::broker::SMALL_JOURNAL];
+    let settings = ["insecure.listeners=CLUSTER", testkit::broker::SMALL_JOURNAL];
     let mut command = testkit::command(program);
     command.args(server::command(&home.join(FOLDERS[node]), listeners, &settings).get_args());
     command.args(["--join", &ports[..3].join(","), "--cluster-listen", &ports[node], "--node-id", &(node + 1).to_string()]);

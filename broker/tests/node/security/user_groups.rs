@@ -133,7 +133,7 @@ fn the_controller_gets_the_groups_of_a_forwarded_request() {
     let (home, signer) = (testkit::dir(), Signer::ec("one"));
     let ports = [(); 2].map(|()| format!("127.0.0.1:{}", probe::free_port()));
     let command = |id: usize| {
-        let settings = [CLAIM, "insecure.listeners=CLUSTER", "broker.session.timeout.ms=20000"];
+        let settings = [CLAIM, "insecure.listeners=CLUSTER"];
         let mut command = command(home.path(), &id.to_string(), &signer, &settings);
         command.args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()]);
         command

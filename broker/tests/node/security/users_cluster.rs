@@ -14,7 +14,7 @@ fn all_nodes_know_the_same_users_and_tokens() {
     let (ports, sh) = ([(); 3].map(|()| format!("127.0.0.1:{}", probe::free_port())), |line: &str| shell(home.path(), line));
     sh("echo root:root-secret > first; echo root-secret > password").unwrap();
     let command = |id: usize| {
-        let settings = ["bootstrap.user.file=first", "insecure.listeners=CLUSTER", "broker.session.timeout.ms=20000"];
+        let settings = ["bootstrap.user.file=first", "insecure.listeners=CLUSTER"];
         let mut command = server::command(&home.path().join(id.to_string()), &[("SASL", "SASL_PLAINTEXT")], &settings);
         command
             .args(["--join", &ports.join(","), "--cluster-listen", &ports[id - 1], "--node-id", &id.to_string()])

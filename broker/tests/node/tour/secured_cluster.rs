@@ -8,15 +8,12 @@ use std::process::Command;
 
 use coreline_auth::pem::Pem;
 use coreline_auth::trust::Trust;
-use coreline_testkit::PATIENCE;
-use coreline_testkit::needs;
+use coreline_testkit::{PATIENCE, needs, process};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-
-use super::process;
 
 const PAGE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/secured-cluster.md"));
 const NODES: &str = "n1.example.com,n2.example.com,n3.example.com";

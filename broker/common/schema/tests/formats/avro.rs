@@ -2,7 +2,7 @@
 
 use coreline_schema::{Direction, Format, Parsers, Schema, Style, TWO_READINGS};
 
-use crate::{decode, encode, kinds, refusal, with};
+use crate::support::{decode, encode, kinds, refusal, with};
 
 fn avro(text: &str) -> Schema {
     Schema::new(Format::Avro, text)

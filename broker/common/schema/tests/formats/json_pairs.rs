@@ -2,9 +2,10 @@
 
 use coreline_schema::{Direction, Format, Parsers, Schema};
 use coreline_testkit::random::Random;
+use coreline_testkit::seeds::seeds;
 use serde_json::{Map, Value, json};
 
-use crate::{Choices, seeds};
+use crate::support::Choices;
 
 #[test]
 fn compatible_pairs_pass_the_writers_records() {

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Write};
 
 use coreline_schema::{Direction, Format, Parsers, Schema, Style};
 
-use crate::{decode, encode, kinds, refusal, with};
+use crate::support::{decode, encode, kinds, refusal, with};
 
 /// With single quotes for double ones.
 fn json(text: &str) -> Schema {

@@ -2,7 +2,7 @@
 
 use coreline_schema::{Format, Message, Parsers, Payload, Schema, Style, TWO_READINGS, has_two_numberings, repaired};
 
-use crate::{decode, encode, kinds, refusal, with};
+use crate::support::{decode, encode, kinds, refusal, with};
 
 fn proto3(body: &str) -> Schema {
     Schema::new(Format::Protobuf, format!("syntax = \"proto3\"; {body}"))

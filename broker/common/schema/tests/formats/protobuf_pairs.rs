@@ -3,9 +3,10 @@
 use coreline_schema::json::Json;
 use coreline_schema::{Format, Message, Parsers, Schema, Style};
 use coreline_testkit::random::Random;
+use coreline_testkit::seeds::seeds;
 
 use crate::protobuf::check_round_trips;
-use crate::{Choices, kinds, seeds};
+use crate::support::{Choices, kinds};
 
 #[test]
 fn compatible_pairs_pass_the_writers_records() {

@@ -117,6 +117,10 @@ impl Net {
 
     /// Closes connections that have been idle or stuck for too long, once a second.
     pub async fn sweep(self: Rc<Self>, shard: ShardId) {
+        // A sweep also wakes a reader that waits for too many bytes, which would hide that fault from its test.
+        if cfg!(debug_assertions) && std::env::var_os("CORELINE_NO_SWEEP").is_some() {
+            return;
+        }
         let (mut waits, mut warnings) = (aligned::waits_for_readers(), limit_uses::Warnings::default());
         let mut seen_while_cut_off = Vec::new();
         for round in 1_u64.. {

@@ -9,7 +9,7 @@ use super::group_admin::{describe, join};
 use super::groups::{commit, heartbeat, leave, named_sync, sync};
 use super::produce::{batch, put};
 use super::session::Session;
-use crate::security::asking::until;
+use super::until;
 
 /// The wait of a fetch that something else must end.
 const LONG_POLL: Duration = Duration::from_secs(coreline_testkit::PATIENCE.as_secs() / 2);

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::session::{Session, s};
-use crate::security::asking::until;
+use super::until;
 
 /// All of this file.
 pub fn cases(session: &mut Session) {

@@ -6,7 +6,6 @@
 mod backup;
 mod filled;
 mod nodes;
-mod package;
 mod state;
 
 use std::collections::BTreeSet;

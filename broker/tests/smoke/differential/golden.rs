@@ -35,7 +35,7 @@ pub struct Part {
 }
 
 fn path(part: &Part) -> PathBuf {
-    let committed = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/node/differential");
+    let committed = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/smoke/differential");
     std::env::var_os("CORELINE_DIFFERENTIAL_OUTPUT").map_or_else(committed, PathBuf::from).join(part.file)
 }
 

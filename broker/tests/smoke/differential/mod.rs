@@ -55,6 +55,11 @@ const SETTINGS: &[&str] = &["offsets.topic.num.partitions=8", "group.initial.reb
 #[allow(dead_code)] // For whoever records.
 const KAFKA_ONLY: &[&str] = &["group.consumer.assignment.interval.ms=0", "transaction.abort.timed.out.transaction.cleanup.interval.ms=20"];
 
+/// Asks until there is an answer.
+fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+    testkit::waiting::wait_for(what, || ask().ok_or("no answer"))
+}
+
 /// Records or compares one part of the table.
 fn check(part: &Part, cases: impl Fn(&mut Session)) {
     check_on(&["1", "2"], part, cases);

@@ -4,7 +4,7 @@ use coreline_schema::{Format, Message, Parsers, Payload, Schema, Style, TWO_READ
 use serde_json::{Value, json};
 
 use crate::java::{Java, bytes};
-use crate::{Choices, for_seeds, is_often, kinds, with};
+use crate::support::{Choices, for_seeds, is_often, kinds, with};
 
 #[test]
 fn a_verdict_is_true_for_javas_reader() {

@@ -8,7 +8,7 @@ use prost_reflect::DescriptorPool;
 use serde_json::{Value, json};
 
 use crate::java::{Java, bytes};
-use crate::{for_seeds, is_often};
+use crate::support::{for_seeds, is_often};
 
 #[test]
 fn every_served_form_has_the_senders_indexes_and_options() {

@@ -6,22 +6,22 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use coreline_testkit::client::{Client, Failed, Network};
-use coreline_testkit::history::CheckResult;
-use coreline_testkit::load::Load;
-use coreline_testkit::member::{GROUPS, consume};
-use coreline_testkit::nodes::{Cluster, report};
+use crate::client::{Client, Failed, Network};
+use crate::history::CheckResult;
+use crate::load::Load;
+use crate::member::{GROUPS, consume};
+use crate::nodes::{Cluster, report, test_name};
 use coreline_wire::ErrorCode;
 use futures_lite::future::block_on;
 
-pub(crate) const TOPIC: &str = "trial";
-pub(crate) const PARTITIONS: i32 = 4;
+pub const TOPIC: &str = "trial";
+pub const PARTITIONS: i32 = 4;
 /// The longest pause of a producer between two batches, and of a member between two turns.
 const PRODUCER_PAUSE: Duration = Duration::from_millis(30);
 const MEMBER_PAUSE: Duration = Duration::from_millis(100);
 
 /// One idempotent producer per partition of [`TOPIC`], and a group of each protocol with two members.
-pub(crate) struct Traffic {
+pub struct Traffic {
     load: Arc<Load>,
     producers: Vec<JoinHandle<CheckResult>>,
     members: Vec<JoinHandle<CheckResult>>,
@@ -29,7 +29,7 @@ pub(crate) struct Traffic {
 
 impl Traffic {
     /// Creates the topic with the default number of replicas and starts the clients. Returns when all of them make progress.
-    pub(crate) fn start(cluster: &mut Cluster) -> Traffic {
+    pub fn start(cluster: &mut Cluster) -> Traffic {
         let mut client = Client::new(&cluster.sockets);
         cluster.wait_for("the topic", |_| match block_on(client.create_topic(TOPIC, PARTITIONS, -1, &[])) {
             // An earlier request may have timed out and still succeeded.
@@ -38,7 +38,7 @@ impl Traffic {
         });
         let (load, seed) = (Load::new(TOPIC, PARTITIONS), cluster.seed);
         // After all nodes were killed, Kafka's coordinator can answer from an old high watermark.
-        load.history().old_offsets = coreline_testkit::kafka::is_target().then_some(0);
+        load.history().old_offsets = crate::kafka::is_target().then_some(0);
         let shared = || (Arc::clone(&load), cluster.sockets.clone());
         let producer = |partition: i32| {
             let (load, sockets) = shared();
@@ -65,7 +65,7 @@ impl Traffic {
 
     /// Waits until every producer has an acknowledgement for a request that it sent after `since`. Returns how long that took.
     #[track_caller]
-    pub(crate) fn wait_for_writes(&mut self, cluster: &mut Cluster, since: Duration) -> Duration {
+    pub fn wait_for_writes(&mut self, cluster: &mut Cluster, since: Duration) -> Duration {
         cluster.wait_for("writes to all partitions", |_| {
             self.watch();
             let all = self.load.acknowledgements.lock().unwrap();
@@ -77,7 +77,7 @@ impl Traffic {
 
     /// Waits until every producer has written again, and both groups have committed these records.
     #[track_caller]
-    pub(crate) fn wait_for_progress(&mut self, cluster: &mut Cluster) {
+    pub fn wait_for_progress(&mut self, cluster: &mut Cluster) {
         self.wait_for_writes(cluster, cluster.sockets.now());
         let ends: Vec<i64> = (0..PARTITIONS).map(|partition| self.load.history().end(partition)).collect();
         cluster.wait_for("commits of all partitions", |_| {
@@ -89,20 +89,20 @@ impl Traffic {
     }
 
     /// The longest time that a producer has waited for one acknowledgement after the other, since `since`.
-    pub(crate) fn longest_pause(&self, since: Duration) -> Duration {
+    pub fn longest_pause(&self, since: Duration) -> Duration {
         let all = self.load.acknowledgements.lock().unwrap();
         let pairs = all.values().flat_map(|times| times.windows(2)).filter(|pair| pair[0].1 >= since);
         pairs.map(|pair| pair[1].1 - pair[0].1).max().unwrap_or_default()
     }
 
     /// The generation of each group. It rises with each rebalance.
-    pub(crate) fn generations(&self) -> BTreeMap<&'static str, i32> {
+    pub fn generations(&self) -> BTreeMap<&'static str, i32> {
         self.load.generations.lock().unwrap().clone()
     }
 
     /// Ends the clients once the groups have read everything, and checks the logs against the history.
     #[track_caller]
-    pub(crate) fn finish(mut self, cluster: &mut Cluster) {
+    pub fn finish(mut self, cluster: &mut Cluster) {
         self.load.is_written.store(true, Ordering::Relaxed);
         cluster.wait_for("the end of the clients", |_| {
             self.watch();
@@ -112,7 +112,7 @@ impl Traffic {
             if self.members.is_empty() { Ok(()) } else { Err(format!("{} producers are left", self.producers.len())) }
         });
         block_on(self.load.check(&cluster.sockets)).unwrap_or_else(|promise| panic!("{promise}"));
-        let trial = std::thread::current().name().unwrap_or_default().to_owned();
+        let trial = test_name();
         report(&format!("{trial}: {} records checked, seed {}", self.load.history().records(), cluster.seed));
         self.load.history().old_offsets.inspect(|count| report(&format!("{trial}: {count} answers with an old committed offset")));
     }

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use coreline_testkit::needs;
+use coreline_testkit::{dir, needs};
 
 use crate::CORELINE;
 
@@ -27,7 +27,7 @@ fn the_notices_have_a_text_for_every_library_and_for_bundled_code() {
 
 #[test]
 fn a_library_without_a_text_stops_the_build() {
-    let home = super::dir();
+    let home = dir();
     let (cargo, folder) = (home.path().join("cargo"), home.path().join("registry/src/index/bare-1.0.0"));
     fs::write(&cargo, "echo 'own v1.0.0 (/own) | MIT'; case \"$*\" in *--depth*) ;; *) echo 'bare v1.0.0 | MIT' ;; esac").unwrap();
     let complaint = || {
@@ -44,7 +44,7 @@ fn a_library_without_a_text_stops_the_build() {
 
 #[test]
 fn the_unit_outlasts_outages_and_unknown_system_calls() {
-    let (unit, service) = include_str!("../../../package/coreline.service").split_once("\n[Service]\n").unwrap();
+    let (unit, service) = include_str!("../../package/coreline.service").split_once("\n[Service]\n").unwrap();
     for (section, setting) in
         [(unit, "StartLimitIntervalSec=0"), (service, "SystemCallErrorNumber=ENOSYS"), (service, "LogsDirectory=coreline")]
     {
@@ -54,7 +54,7 @@ fn the_unit_outlasts_outages_and_unknown_system_calls() {
 
 /// What systemd reads in place of a drop-in, without the first line.
 fn relaxed(settings: &str, drop_in: &str) -> Option<String> {
-    let home = super::dir();
+    let home = dir();
     let (etc, early) = (home.path().join("etc"), home.path().join("early"));
     for (name, text) in [("coreline/coreline.toml", settings), ("systemd/system/coreline.service.d/own.conf", drop_in)] {
         fs::create_dir_all(etc.join(name).parent().unwrap()).unwrap();
@@ -92,9 +92,9 @@ fn only_further_disks_and_the_tier_stop_being_required() {
 
 #[test]
 fn the_package_and_both_images_bring_certificate_authorities() {
-    let depends = include_str!("../../../package/build.sh").lines().find(|line| line.starts_with("Depends: ")).unwrap();
+    let depends = include_str!("../../package/build.sh").lines().find(|line| line.starts_with("Depends: ")).unwrap();
     assert!(depends.split(", ").any(|package| package == "ca-certificates"), "{depends}");
-    let stages: Vec<&str> = include_str!("../../../package/Containerfile").split("\nFROM ").collect();
+    let stages: Vec<&str> = include_str!("../../package/Containerfile").split("\nFROM ").collect();
     let settings = stages.iter().find(|stage| stage.starts_with("${BASE} AS settings\n")).unwrap();
     assert!(settings.contains("COPY --from=authorities /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/\n"));
     let with_program = stages.iter().filter(|stage| stage.contains("coreline --version"));
