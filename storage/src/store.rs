@@ -314,11 +314,11 @@ impl<D: Disk> Store<D> {
     /// Applies time and size retention to every open log, as of `now_ms` (wall clock). A log that cannot be read is skipped, with an error
     /// in the broker's log.
     pub async fn apply_retention(&self, now_ms: i64) -> StorageResult<RetentionReport> {
-        self.apply_retention_where(now_ms, |_| true).await
+        self.apply_retention_where(now_ms, |_, _| true).await
     }
 
-    /// The same for the logs with such a cleanup policy.
-    pub async fn apply_retention_where(&self, now_ms: i64, concerns: impl Fn(CleanupPolicy) -> bool) -> StorageResult<RetentionReport> {
+    /// The same for the logs that it concerns, by their partition and cleanup policy.
+    pub async fn apply_retention_where(&self, now_ms: i64, concerns: impl Fn(TopicPartition, CleanupPolicy) -> bool) -> StorageResult<RetentionReport> {
         self.0.cleaner.apply_retention(now_ms, concerns).await
     }
 

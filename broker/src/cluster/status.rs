@@ -8,7 +8,7 @@ use coreline_dataplane::metrics::topics::TopicShare;
 use coreline_dataplane::metrics::{Counter, Gauge, ShardMetrics};
 use coreline_dataplane::runtime::clock;
 use coreline_dataplane::shard::quorum::{QuorumMember, QuorumSource, QuorumView};
-use coreline_dataplane::shard::topic::losses::Part;
+use coreline_dataplane::shard::topic::losses::{Forecast, Part};
 use coreline_dataplane::time;
 use coreline_health::health::Facts;
 use coreline_health::health::links::Link;
@@ -51,7 +51,7 @@ impl<D: Disk> QuorumSource for Node<D> {
         Box::pin(self.ends_of_others())
     }
 
-    fn losses(&self, node: BrokerId, parts: Vec<Part>) -> LocalBoxFuture<'_, Option<Vec<Option<u64>>>> {
+    fn losses(&self, node: BrokerId, parts: Vec<Part>) -> LocalBoxFuture<'_, Option<Vec<Option<Forecast>>>> {
         Box::pin(self.losses_of_other(node, parts))
     }
 

@@ -1,4 +1,4 @@
-//! Finds the records that changes of settings would delete at once, and refuses those changes for protected topics.
+//! Finds the records that changes of settings would delete, and refuses for a protected topic whatever lets records go sooner.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -6,8 +6,8 @@ use std::rc::Rc;
 use coreline_client::configs::Loss;
 use coreline_dataplane::request::RequestContext;
 use coreline_dataplane::runtime::yield_budget::Pace;
-use coreline_dataplane::shard::Shard;
-use coreline_dataplane::shard::topic::losses;
+use coreline_dataplane::shard::topic::{deletion, losses};
+use coreline_dataplane::shard::{Shard, catch_up};
 use coreline_metadata::config::Config;
 use coreline_metadata::config::alter::AlterError;
 use coreline_metadata::config::shortening::{Shortening, how_to_unprotect, is_protected};
@@ -20,34 +20,61 @@ use coreline_wire::error_code::ErrorCode;
 use super::alter_configs::{Plan, STEPS_OF_A_RESOURCE};
 use crate::controller::config::image_after;
 
-/// Replaces the plans that would delete records of a protected topic. With `counts_all`, returns the losses of each plan in all topics.
+/// A preview looks as far ahead as the next round of retention, but at least so far.
+const LOOKS_AHEAD_MS: i64 = 300_000;
+
+/// Replaces the plans that a protected topic refuses. With `counts_all`, returns the losses of each plan in all topics.
 pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [Plan], counts_all: bool) -> Vec<Vec<Loss>> {
-    let first = shard.image();
-    let mut before = MetadataImage::clone(&first);
-    // Nothing is deleted while a topic is closed, and a migration must pass on what the source has done.
-    let is_guarded = |topic: &str| is_protected(&first, topic) && !first.is_closed(topic);
+    let (first, gate) = (shard.image(), shard.gate(ctx));
+    let (mut before, mut caught_up) = (MetadataImage::clone(&first), None);
+    let within_ms = shard.config.effective(&first).log_retention_check_interval_ms.max(LOOKS_AHEAD_MS);
+    let shown = |name: &str| gate.sees(ResourceType::Topic, name).then(|| name.to_owned());
     let mut all = vec![Vec::new(); plans.len()];
     for (plan, found) in plans.iter_mut().zip(&mut all) {
         let Ok(Some(alteration)) = plan else { continue };
         let resource = &alteration.resource;
-        if !counts_all && resource.kind != ConfigResourceKind::Broker && !is_guarded(&resource.name) {
-            continue;
-        }
         // Each plan builds on the earlier ones: two that are harmless alone may delete together.
         let after = image_after(&before, alteration);
-        let topics = shortened(&shard.config, (&before, &after), resource, |topic| counts_all || is_guarded(topic)).await;
-        let counts = losses::of_topics(shard, &topics).await;
-        let (gate, mut pace, mut refusal) = (shard.gate(ctx), Pace::new(), None);
+        let mut topics = shortened(&shard.config, (&before, &after), resource).await;
+        if !topics.is_empty() && caught_up.is_none() {
+            // Another node may have acknowledged a protection a moment ago.
+            catch_up::for_request(shard).await;
+            caught_up = Some(shard.image());
+        }
+        // Nothing is deleted while a topic is closed, and a migration must pass on what the source has done.
+        let is_guarded = |topic: &str| {
+            (is_protected(&before, topic) || caught_up.as_ref().is_some_and(|now| is_protected(now, topic))) && !first.is_closed(topic)
+        };
+        topics.retain(|(id, _)| counts_all || first.topic_name(*id).is_some_and(|name| is_guarded(name)));
+        let counts = losses::of_topics(shard, &topics, within_ms).await;
+        let (mut pace, mut refusal) = (Pace::new(), None);
         for (id, shortening) in topics {
             pace.step().await;
-            let count = counts.get(&id).filter(|count| count.records > 0 || count.unknown_partitions > 0);
-            let Some((name, count)) = first.topic_name(id).zip(count) else { continue };
-            let topic = gate.sees(ResourceType::Topic, name).then(|| name.to_string());
-            let loss = Loss { topic, records: count.records, unknown_partitions: count.unknown_partitions, cause: shortening.cause() };
-            if is_guarded(name) {
-                refusal.get_or_insert_with(|| refusal_of(&loss));
+            let Some((name, count)) = first.topic_name(id).zip(counts.get(&id)) else { continue };
+            let losses::Forecast { at_once, expiring, compacted, later } = count.forecast;
+            let loss = Loss {
+                topic: shown(name),
+                records: at_once.saturating_add(expiring).saturating_add(compacted),
+                expiring,
+                within_ms,
+                compacted,
+                later,
+                unknown_partitions: count.unknown_partitions,
+                cause: shortening.cause(),
+                is_only_sooner: !shortening.tightens_limits() && at_once == 0 && expiring == 0,
+                is_purged: false,
+            };
+            if is_guarded(name) && (shortening.concerns_all() || loss.is_near() || later > 0) {
+                refusal.get_or_insert_with(|| refusal_of(&loss, resource));
             }
             found.push(loss);
+        }
+        for note in before.deletions().filter(|_| counts_all && resource.kind == ConfigResourceKind::Broker) {
+            pace.steps(STEPS_OF_A_RESOURCE).await;
+            let is_left = |image| !deletion::time_left(shard, image, note).is_zero();
+            if is_left(&before) && !is_left(&after) {
+                found.push(Loss { topic: shown(note.0), cause: "the new file.delete.delay.ms".to_owned(), is_purged: true, ..Loss::default() });
+            }
         }
         match refusal {
             Some(error) => *plan = Err(error),
@@ -57,18 +84,18 @@ pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [
     all
 }
 
-/// The error for the loss of a protected topic.
-pub(crate) fn refusal_of(loss: &Loss) -> AlterError {
+/// The error for the loss of a protected topic by a change of this resource.
+pub(crate) fn refusal_of(loss: &Loss, resource: &ConfigResource) -> AlterError {
     let how = how_to_unprotect(loss.topic.as_deref().unwrap_or("TOPIC"));
-    AlterError::new(ErrorCode::PolicyViolation, format!("The change {loss}. That topic is protected: {how}"))
+    let or = if resource.kind == ConfigResourceKind::Broker { ", or give it a value of its own" } else { "" };
+    AlterError::new(ErrorCode::PolicyViolation, format!("The change {loss}. That topic is protected: {how}{or}"))
 }
 
-/// Those of the wanted topics that keep less after a change of this resource.
+/// The topics that keep less after a change of this resource.
 pub(crate) async fn shortened(
     config: &Config,
     (before, after): (&MetadataImage, &MetadataImage),
     resource: &ConfigResource,
-    is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<(TopicId, Shortening)> {
     let topics = match resource.kind {
         ConfigResourceKind::Topic => Vec::from_iter(before.topic_by_name(&resource.name)),
@@ -81,7 +108,7 @@ pub(crate) async fn shortened(
     for topic in topics {
         pace.step().await;
         let name = &*topic.name;
-        if !topic.is_deleted() && !is_coordinator_topic(name) && is_wanted(name) {
+        if !topic.is_deleted() && !is_coordinator_topic(name) {
             let shortening = *known.entry(before.topic_config(name)).or_insert_with(|| Shortening::of(config, before, after, name));
             found.extend(shortening.map(|shortening| (topic.id, shortening)));
         }

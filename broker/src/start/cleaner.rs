@@ -1,7 +1,7 @@
 //! Background tasks of a shard: retention, compaction, scrubbing, moves between disks, and removals that a shutdown interrupted.
 //!
 //! Storage decides what is due (`cleaner/retention/plan.rs`, `cleaner/compaction/plan.rs`). Settings are read in each round, so that
-//! changes take effect immediately.
+//! changes take effect immediately. A log whose retention becomes tighter gets a round of its own.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -27,7 +27,9 @@ use crate::join::join_all;
 pub fn start<D: Disk>(shard: &Rc<Shard>, partitions: &Rc<PartitionManager<D>>, removed: &[TopicPartition]) -> [Task<()>; 3] {
     let stores = partitions.stores();
     let mine = removed.iter().copied().filter(|id| shard.layout.owner(*id) == shard.id).collect();
-    let (removing, retaining) = (remove(Rc::clone(shard), stores.clone(), mine), on_each_disk(Rc::clone(shard), stores.clone(), retain));
+    let own = Rc::clone(partitions);
+    let retaining = on_each_disk(Rc::clone(shard), stores.clone(), async move |shard, store| retain(shard, store, &own).await);
+    let removing = remove(Rc::clone(shard), stores.clone(), mine);
     let rewriting = zip(on_each_disk(Rc::clone(shard), stores.clone(), compact), move_logs(Rc::clone(shard), Rc::clone(partitions)));
     [
         task_queue::spawn(Queue::Background, "retention", async { _ = zip(removing, retaining).await }),
@@ -85,22 +87,40 @@ fn retention_first_ms() -> i64 {
     if cfg!(debug_assertions) { of_test.unwrap_or(RETENTION_FIRST_MS) } else { RETENTION_FIRST_MS }
 }
 
-async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
+async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>, partitions: &PartitionManager<D>) {
+    // If the compaction loop is enabled, it applies retention to compacted logs, as in Kafka.
+    let is_own = |policy: CleanupPolicy| !policy.compact || !shard.config.log_cleaner_enable;
+    let take_shortened = |id: TopicPartition| partitions.shortened.borrow_mut().remove(&id);
     // The first round comes early, so that a broker that restarts often also applies retention.
     let mut pause_ms = retention_first_ms();
+    let mut shortenings = if pause_ms > RETENTION_FIRST_MS { i64::MAX - 1 } else { 0 };
     loop {
-        let settings = shard.config.effective(&shard.image());
-        if stops_within(&shard, pause_ms.min(settings.log_retention_check_interval_ms)).await {
-            return;
+        let mut left_ms = pause_ms.min(shard.config.effective(&shard.image()).log_retention_check_interval_ms);
+        loop {
+            let began = time::now();
+            let shortened = async {
+                partitions.shortenings.at_least(shortenings + 1).await;
+                None
+            };
+            match or(async { Some(stops_within(&shard, left_ms).await) }, shortened).await {
+                Some(true) => return,
+                Some(false) => break,
+                None => shortenings = partitions.shortenings.get(),
+            }
+            apply_retention(&shard, &store, |id, policy| take_shortened(id) && is_own(policy)).await;
+            left_ms -= i64::try_from((time::now() - began).as_millis()).unwrap_or(left_ms);
         }
-        // If the compaction loop is enabled, it applies retention to compacted logs, as in Kafka.
-        let all = !shard.config.effective(&shard.image()).log_cleaner_enable;
-        apply_retention(&shard, &store, |policy| all || !policy.compact).await;
+        shortenings = partitions.shortenings.get();
+        let concerns = |id, policy| {
+            take_shortened(id);
+            is_own(policy)
+        };
+        apply_retention(&shard, &store, concerns).await;
         pause_ms = if store.setbacks().is_empty() { i64::MAX } else { RETRY_MS };
     }
 }
 
-async fn apply_retention<D: Disk>(shard: &Shard, store: &Store<D>, concerns: impl Fn(CleanupPolicy) -> bool) {
+async fn apply_retention<D: Disk>(shard: &Shard, store: &Store<D>, concerns: impl Fn(TopicPartition, CleanupPolicy) -> bool) {
     match store.apply_retention_where(time::passed_ms(), concerns).await {
         Ok(report) => {
             for (id, offsets) in report.removed {
@@ -142,7 +162,7 @@ async fn compact<D: Disk>(shard: Rc<Shard>, store: Store<D>) {
         // At most once per backoff, not after each of many consecutive compactions.
         let backoff = Duration::from_millis(u64::try_from(settings.log_cleaner_backoff_ms).unwrap_or(0));
         if retained_at.is_none_or(|at| time::now() - at >= backoff) {
-            apply_retention(&shard, &store, |policy| policy.compact).await;
+            apply_retention(&shard, &store, |_, policy| policy.compact).await;
             retained_at = Some(time::now());
         }
     }

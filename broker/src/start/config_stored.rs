@@ -98,12 +98,15 @@ fn possible_losses(config: &Config, image: &MetadataImage, alteration: &ConfigAl
     let after = image_after(image, alteration);
     let mut topics = BTreeMap::new();
     for file in [&compacts, &keeps_all, config] {
-        topics.extend(block_on(shortened(file, (image, &after), &alteration.resource, |_| true)));
+        let mut found = block_on(shortened(file, (image, &after), &alteration.resource));
+        found.retain(|(id, shortening)| shortening.tightens_limits() || !topics.contains_key(id));
+        topics.extend(found);
     }
     let of_topic = |(topic, shortening): (&Arc<TopicImage>, Shortening)| {
         let unknown_partitions = topic.partitions.len() as u32;
-        let loss = Loss { topic: Some(topic.name.to_string()), records: 0, unknown_partitions, cause: shortening.cause() };
-        if is_protected(image, &topic.name) { Err(Fatal::new(refusal_of(&loss).message)) } else { Ok(loss) }
+        let (name, is_only_sooner) = (Some(topic.name.to_string()), !shortening.tightens_limits());
+        let loss = Loss { topic: name, unknown_partitions, cause: shortening.cause(), is_only_sooner, ..Loss::default() };
+        if is_protected(image, &topic.name) { Err(Fatal::new(refusal_of(&loss, &alteration.resource).message)) } else { Ok(loss) }
     };
     topics.into_iter().filter_map(|(id, shortening)| Some((image.topic(id)?, shortening))).map(of_topic).collect()
 }

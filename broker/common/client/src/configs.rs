@@ -290,53 +290,96 @@ const LOSSES_MAX: usize = 20;
 
 /// What a change of settings does beside storing them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Effect {
     /// The topics that lose most.
     pub losses: Vec<Loss>,
-    /// The number of all topics that lose records, or may.
+    /// The number of all topics that lose records soon, or may.
     pub topics: usize,
-    /// The records that they are known to lose, at most.
+    /// The records that they are known to lose soon, at most.
     pub records: u64,
+    /// Those of them that go with the change.
+    pub at_once: Option<u64>,
+    /// The further records of all topics that go later, but sooner than they would have.
+    pub later: u64,
     /// Their partitions whose records could not be counted.
     pub unknown_partitions: u64,
+    /// All losses are [only sooner](Loss::is_only_sooner).
+    pub is_only_sooner: bool,
     /// The names in the change that are no settings.
     pub unknown_names: Vec<String>,
 }
 
-/// The records of one topic that a change of settings deletes at once.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The records of one topic that a change of settings deletes. All counts are upper bounds.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Loss {
     /// `None` if the user may not describe it.
     pub topic: Option<String>,
-    /// At most so many, in the partitions whose leader has answered.
+    /// Those that go at once, expire or are compacted, in the partitions whose leader has answered.
     pub records: u64,
+    /// Those of them that expire within `within_ms`.
+    pub expiring: u64,
+    /// How far the count looks ahead.
+    pub within_ms: i64,
+    /// Those of them that compaction may take.
+    pub compacted: u64,
+    /// Further ones that go after that time, but sooner than they would have.
+    pub later: u64,
     /// The other partitions.
     pub unknown_partitions: u32,
     /// The settings that delete them.
     pub cause: String,
+    /// No limit becomes tighter: the topic had given these records up before.
+    pub is_only_sooner: bool,
+    /// The topic is deleted, and can no longer be brought back.
+    pub is_purged: bool,
 }
 
 impl Effect {
     /// Adds the losses up, and keeps the largest.
     pub fn new(mut losses: Vec<Loss>, unknown_names: Vec<String>) -> Effect {
-        let records = losses.iter().fold(0, |sum: u64, loss| sum.saturating_add(loss.records));
-        let (topics, unknown_partitions) = (losses.len(), losses.iter().map(|loss| u64::from(loss.unknown_partitions)).sum());
+        let sum = |part: fn(&Loss) -> u64| losses.iter().map(part).fold(0, u64::saturating_add);
+        let (records, at_once, later) = (sum(|loss| loss.records), Some(sum(Loss::at_once)), sum(|loss| loss.later));
+        let unknown_partitions = sum(|loss| loss.unknown_partitions.into());
+        losses.retain(Loss::is_near);
+        let (topics, is_only_sooner) = (losses.len(), losses.iter().all(|loss| loss.is_only_sooner));
         losses.sort_by(|a, b| (b.records, &a.topic).cmp(&(a.records, &b.topic)));
         losses.truncate(LOSSES_MAX);
-        Effect { losses, topics, records, unknown_partitions, unknown_names }
+        Effect { losses, topics, records, at_once, later, unknown_partitions, is_only_sooner, unknown_names }
+    }
+}
+
+impl Loss {
+    /// Whether anything goes soon, or may.
+    pub fn is_near(&self) -> bool {
+        self.records > 0 || self.unknown_partitions > 0 || self.is_purged
+    }
+
+    fn at_once(&self) -> u64 {
+        self.records.saturating_sub(self.expiring).saturating_sub(self.compacted)
     }
 }
 
 /// Follows "the change".
 impl std::fmt::Display for Loss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Loss { records, unknown_partitions: unknown, cause, .. } = self;
+        let Loss { unknown_partitions: unknown, cause, .. } = self;
         let topic = self.topic.as_ref().map_or_else(|| "a topic that you may not describe".to_owned(), |name| format!("topic '{name}'"));
-        match records {
-            0 => write!(f, "may delete records of {topic} at once, by {cause}")?,
-            1 => write!(f, "deletes 1 record of {topic} at once, by {cause}")?,
-            _ => write!(f, "deletes up to {records} records of {topic} at once, by {cause}")?,
+        let times = [
+            (self.at_once(), "at once".to_owned()),
+            (self.expiring, format!("as they expire in the next {} minutes", self.within_ms.unsigned_abs().div_ceil(60_000))),
+            (self.compacted, "when compaction reaches them".to_owned()),
+        ];
+        let mut parts = times.iter().filter(|(count, _)| *count > 0);
+        match parts.next() {
+            _ if self.is_purged => write!(f, "purges what is kept of {topic} since its deletion")?,
+            None if *unknown > 0 => write!(f, "may delete records of {topic}")?,
+            None => write!(f, "lets records of {topic} go that it would have kept")?,
+            Some((count, when)) => write!(f, "deletes up to {} of {topic} {when}", coreline_text::figures::count(*count as usize, "record"))?,
         }
+        parts.try_for_each(|(count, when)| write!(f, ", and up to {count} more {when}"))?;
+        write!(f, ", by {cause}")?;
         if *unknown > 0 { write!(f, "; no leader can tell how many go in {unknown} of its partitions") } else { Ok(()) }
     }
 }

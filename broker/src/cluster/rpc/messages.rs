@@ -6,7 +6,7 @@ use std::time::Duration;
 use coreline_dataplane::peer::Link;
 use coreline_dataplane::runtime::clock;
 use coreline_dataplane::shard::quorum::QuorumView;
-use coreline_dataplane::shard::topic::losses::Part;
+use coreline_dataplane::shard::topic::losses::{Forecast, Part};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_wire::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,9 @@ pub(in crate::cluster) enum Inquiry {
     MoveLog(TopicPartition, usize),
     /// Only the quorum's leader has an answer.
     Balance,
-    /// Only for a node that has `safety.version`.
+    /// The question about losses of release 0.3.0. It has no answer, so that node cannot tell.
+    Reserved7,
+    /// Only for a node that [has forecasts](coreline_dataplane::peer::hello::Hello::has_forecasts).
     Losses(Vec<Part>),
 }
 
@@ -101,7 +103,7 @@ pub(in crate::cluster) enum Reply {
     /// To `Probe`: the node's time of day.
     Probed { now_ms: i64 },
     /// The records that each partition would lose, where the node can tell.
-    Losses(Vec<Option<u64>>),
+    Losses(Vec<Option<Forecast>>),
 }
 
 /// What a node knows of the way to its cluster's leader.

@@ -50,6 +50,7 @@ impl<D: Disk> Node<D> {
             Inquiry::Load { with_replicas } => driver::answer_load(&shard, with_replicas).await?,
             Inquiry::MoveLog(partition, disk) => Reply::LogMoves(load::move_log(&shard, partition, disk).await),
             Inquiry::Balance => self.answer_balance().await?,
+            Inquiry::Reserved7 => return None,
             Inquiry::Losses(parts) => Reply::Losses(losses::of_node(&shard, &parts).await?),
             Inquiry::Ends => {
                 let led = topic_metrics::of_node(&shard).await?.into_iter().filter(|share| !share.logs.is_empty());
@@ -81,7 +82,7 @@ impl<D: Disk> Node<D> {
         let member = image.broker(id).and_then(|broker| broker.node.as_ref()).ok_or("it is not registered")?.member;
         let asking = async {
             let link = self.dial_member(member, Purpose::Control).await?;
-            if matches!(inquiry, Inquiry::Losses(_)) && !link.other().has_safety() {
+            if matches!(inquiry, Inquiry::Losses(_)) && !link.other().has_forecasts() {
                 return Err(io::Error::other("it runs an older release"));
             }
             exchange(&link, &Call::Inquire(inquiry), limit).await
@@ -149,7 +150,7 @@ impl<D: Disk> Node<D> {
         ends.flatten().map(|(topic, ends)| TopicShare::of_ends(topic, &ends)).collect()
     }
 
-    pub(in crate::cluster) async fn losses_of_other(&self, id: BrokerId, parts: Vec<losses::Part>) -> Option<Vec<Option<u64>>> {
+    pub(in crate::cluster) async fn losses_of_other(&self, id: BrokerId, parts: Vec<losses::Part>) -> Option<Vec<Option<losses::Forecast>>> {
         let reply = self.inquire(&self.image(), id, Inquiry::Losses(parts), losses::COUNTED_WITHIN).await;
         if let Ok(Reply::Losses(counts)) = reply { Some(counts) } else { None }
     }

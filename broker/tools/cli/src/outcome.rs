@@ -30,7 +30,7 @@ pub(crate) struct Outcome {
     /// The settings or quotas that get another value.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) changes: Vec<Difference>,
-    /// Set if a change of settings deletes records at once, or may.
+    /// Set if the change deletes records soon, or may.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deletes: Option<Deletion>,
 }
@@ -47,12 +47,18 @@ pub(crate) struct Difference {
     pub(crate) new: Option<String>,
 }
 
-/// How much a change of settings deletes.
+/// How much a change deletes.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Deletion {
     /// At most so many, where they could be counted.
     pub(crate) records: u64,
+    /// Those of them that go with the change. The others expire within minutes, or are compacted.
+    pub(crate) at_once: u64,
+    /// Further ones that go later, but sooner than they would have.
+    pub(crate) later: u64,
     pub(crate) unknown_partitions: u64,
+    /// The topics that lose records, or are purged.
+    pub(crate) topics: usize,
 }
 
 impl std::fmt::Display for Difference {

@@ -83,12 +83,12 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> Cleaner<D> {
-    /// Applies time and size retention to every open log with such a cleanup policy, as of `now_ms` (wall clock). A log that cannot be read
+    /// Applies time and size retention to every open log that it concerns, as of `now_ms` (wall clock). A log that cannot be read
     /// is passed over and logged. A caller that does not know the time gives 0: then only sizes count.
     pub(crate) async fn apply_retention(
         &self,
         now_ms: i64,
-        concerns: impl Fn(CleanupPolicy) -> bool,
+        concerns: impl Fn(TopicPartition, CleanupPolicy) -> bool,
     ) -> Result<RetentionReport, StorageError> {
         let store = &self.logs;
         let mut report = RetentionReport::default();
@@ -99,7 +99,7 @@ impl<D: Disk> Cleaner<D> {
                 return Err(StorageError::Closed);
             }
             let log = log.inner().clone();
-            if !concerns(log.config.borrow().cleanup_policy) {
+            if !concerns(log.tp, log.config.borrow().cleanup_policy) {
                 continue;
             }
             if self.compacting.get() == Some(log.tp) {

@@ -32,6 +32,7 @@ use crate::config::keeping;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
 use crate::metrics::{Counter, ShardMetrics};
 use crate::planted::planted;
+use crate::purgatory::Watermark;
 use crate::quota::objective::Objective;
 use crate::runtime::ShardId;
 use crate::runtime::placement::Layout;
@@ -127,6 +128,10 @@ pub struct PartitionManager<D: Disk> {
     pub objective: OnceCell<Rc<Objective>>,
     /// Likewise, on a node with a store for tiered topics.
     pub tiering: OnceCell<Rc<crate::tier::Tiering>>,
+    /// Those whose retention has become tighter, until a round has applied it.
+    pub shortened: RefCell<BTreeSet<TopicPartition>>,
+    /// Grows with each change of the metadata that has left such partitions.
+    pub shortenings: Watermark<i64>,
     /// Cost of the last group commit. A finished produce request uses it to divide its wait among the stages.
     pub frame_cost: Cell<FrameCost>,
 }
@@ -172,6 +177,8 @@ impl<D: Disk> PartitionManager<D> {
             catch_up: OnceCell::new(),
             objective: OnceCell::new(),
             tiering: OnceCell::new(),
+            shortened: RefCell::default(),
+            shortenings: Watermark::new(0),
             frame_cost: Cell::new(FrameCost { bytes: 0, entries: 0, queued_ns: 0, write_ns: 0, flush_ns: 0 }),
         }
     }
@@ -372,6 +379,9 @@ impl<D: Disk> PartitionManager<D> {
             pace.steps(STEPS_PER_TURN).await;
         }
         self.reconfigure(image, delta, &mut configs, &mut pace).await;
+        if !self.shortened.borrow().is_empty() {
+            self.shortenings.advance(self.shortenings.get() + 1);
+        }
         self.rest_deleted(image, delta, &mut pace).await;
         if let Some(replicator) = self.replicator() {
             replicator.published(delta);
@@ -381,12 +391,25 @@ impl<D: Disk> PartitionManager<D> {
 
     fn change(&self, partition: &Partition<D>, changed: &PartitionImage, config: Rc<PartitionConfig>) {
         let (before, led) = (partition.isr(), partition.as_leader(|_| ()).is_some());
+        self.note_shortening(partition, &config);
         partition.apply_metadata(changed, config);
         if led && changed.leader == self.broker {
             self.metrics.add(Counter::IsrShrinks, before.iter().any(|id| !changed.isr.contains(id)).into());
             self.metrics.add(Counter::IsrExpands, changed.isr.iter().any(|id| !before.contains(id)).into());
         }
         self.assigned(partition);
+    }
+
+    /// A preview has said that the expired records go at once. A topic that opens after an import has had none.
+    fn note_shortening(&self, partition: &Partition<D>, new: &PartitionConfig) {
+        let old = partition.config();
+        let is_tighter = |old_limit: i64, limit: i64| limit >= 0 && (!old.log.cleanup_policy.delete || !(0..=limit).contains(&old_limit));
+        let keeps_less = is_tighter(old.log.retention_ms, new.log.retention_ms)
+            || is_tighter(old.log.retention_bytes, new.log.retention_bytes)
+            || old.log.ages_from_arrival && !new.log.ages_from_arrival;
+        if keeps_less && new.log.cleanup_policy.delete && old.closed.is_none() {
+            self.shortened.borrow_mut().insert(partition.id);
+        }
     }
 
     /// Applies changed settings to the partitions of the topics in `delta`, or to all partitions if a broker's settings have changed.
@@ -410,6 +433,7 @@ impl<D: Disk> PartitionManager<D> {
         for partition in concerned {
             let config = configs.of(partition.id.topic, &partition.topic);
             if partition.config() != config {
+                self.note_shortening(&partition, &config);
                 partition.set_config(config);
                 self.replicator().inspect(|replicator| replicator.reconfigured(&partition));
             }
@@ -506,6 +530,7 @@ impl<D: Disk> PartitionManager<D> {
     /// Closes a partition. True if this shard had it, usable or not.
     pub(super) fn remove(&self, id: TopicPartition) -> bool {
         let gone = self.partitions.borrow_mut().remove(&id);
+        self.shortened.borrow_mut().remove(&id);
         let was_listed = self.in_order.borrow_mut().remove(&id);
         assert_eq!(was_listed, gone.is_some(), "partition {id} was in only one of the shard's two tables");
         if let Some(partition) = &gone {

@@ -19,7 +19,7 @@ use super::append::order::Sender;
 use super::claim::Claim;
 use super::read::watch::Signal;
 use super::read::watch_list::{Change, ListId};
-use crate::config::shortening::Shortening;
+use super::lifecycle::loss_forecast::{Forecast, Question};
 use crate::fetch_session::FetchWant;
 use crate::request::Chunk;
 use crate::spare::List;
@@ -411,7 +411,7 @@ pub enum PartitionRequest {
         timeout_ms: i32,
     },
     /// The records that logs would lose by a change of settings.
-    Losses(List<(TopicPartition, Shortening)>),
+    Losses(List<(TopicPartition, Question)>),
     /// Bytes of logs.
     LogSizes(List<TopicPartition>),
     /// Move logs to the disks with these indexes.
@@ -445,7 +445,7 @@ pub enum PartitionReply {
     /// To `DeleteRecords`.
     Deleted(Vec<RecordsDeleted>),
     /// To `Losses`: `None` if this node cannot tell.
-    Losses(Vec<Option<u64>>),
+    Losses(Vec<Option<Forecast>>),
     /// To `LogSizes`: `None` for a partition that is not here or cannot be used.
     LogSizes(Vec<Option<LogSize>>),
     /// To `MoveLogs`.

@@ -4,7 +4,7 @@ use coreline_wire::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The oldest and the newest version of the protocol between nodes that this build speaks. The oldest is that of release 0.2.0.
-const VERSIONS: (u16, u16) = (11, 12);
+const VERSIONS: (u16, u16) = (11, 13);
 
 /// What a connection is for. Each purpose has its own connections, so that records never delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -75,6 +75,11 @@ impl Hello {
     /// True if the node can read all that level 1 of `safety.version` allows.
     pub fn has_safety(&self) -> bool {
         self.versions.1 >= 12
+    }
+
+    /// True if the node tells when a change of settings takes records, and where a group goes on after an undelete.
+    pub fn has_forecasts(&self) -> bool {
+        self.versions.1 >= 13
     }
 
     /// Decides whether this node accepts a connection from `other`.

@@ -131,7 +131,7 @@ pub enum ShardReply {
     /// To `WasWritten`; `None` if a leader does not answer.
     WasWritten(Option<bool>),
     /// To `Losses`; `None` if the node does not answer.
-    Losses(Option<Vec<Option<u64>>>),
+    Losses(Option<Vec<Option<super::topic::losses::Forecast>>>),
     /// To `NewestSamples`.
     NewestSamples(Vec<Arc<Part>>),
     /// To `History`.

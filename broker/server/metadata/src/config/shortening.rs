@@ -8,7 +8,7 @@ use super::tiering::{ENABLE_KEY, is_on};
 use super::{Config, TopicSettings};
 use crate::MetadataImage;
 
-/// The setting of a topic that forbids its deletion, a trim, and a change of settings that deletes records.
+/// The setting of a topic that forbids its deletion, a trim, and a change of settings that lets records go sooner.
 pub(crate) const PROTECTION_KEY: &str = "delete.protection.enable";
 
 /// Whether the topic has [`PROTECTION_KEY`].
@@ -27,45 +27,117 @@ pub fn how_to_unprotect(topic: &str) -> String {
 pub struct Shortening {
     retention_ms: Option<i64>,
     retention_bytes: Option<i64>,
-    /// Compaction begins, or reaches younger records.
+    /// From when a record's age counts afterwards.
+    pub ageing: Ageing,
+    /// Compaction begins, reaches younger records, or comes sooner.
     pub compaction: Option<Compaction>,
     /// The tier is switched off.
     pub drops_tier: bool,
+    /// A segment that is larger than `retention.bytes` stays only until it is rolled: that size, and the age at which it is.
+    pub oversize: Option<(i64, i64)>,
+    /// The place in [`HASTENERS`] of a setting that lets records go sooner within the same limits.
+    hastener: Option<u8>,
 }
 
-/// The records that compaction reaches only after the change, by their age.
+/// From when the age of a record counts that came late.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ageing {
+    /// The topic inherits its `retention.ms`.
+    #[default]
+    FromArrival,
+    /// It has its own.
+    FromTimestamp,
+    /// It gets its own, which is no shorter. So only records that came late go sooner.
+    NewlyFromTimestamp,
+}
+
+/// The records that compaction reaches after the change, by their age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compaction {
     /// `min.compaction.lag.ms` afterwards.
     pub lag_ms: i64,
     /// The same before; `None` if the topic was not compacted.
     pub former_lag_ms: Option<i64>,
-    /// The age at which the active segment is rolled, and so can be compacted.
-    pub roll_ms: i64,
 }
+
+/// Which way of removing records a setting bears on.
+#[derive(Clone, Copy, PartialEq)]
+enum Removal {
+    Compaction,
+    /// Both take only whole segments that are closed.
+    Any,
+    /// Whatever goes by the timestamps.
+    ByAge,
+}
+
+/// A setting, and a measure of it that falls when records go sooner.
+type Hastener = (&'static str, Removal, fn(&TopicSettings) -> i64);
+
+/// Nodes name them to each other by their places, so new ones go at the end.
+const HASTENERS: [Hastener; 8] = [
+    ("max.compaction.lag.ms", Removal::Compaction, |topic| topic.max_compaction_lag_ms),
+    ("min.cleanable.dirty.ratio", Removal::Compaction, |topic| (topic.min_cleanable_dirty_ratio * 1e6).round() as i64),
+    ("delete.retention.ms", Removal::Compaction, |topic| topic.delete_retention_ms),
+    ("segment.ms", Removal::Any, |topic| topic.segment_ms),
+    ("segment.jitter.ms", Removal::Any, |topic| -topic.segment_jitter_ms),
+    ("segment.bytes", Removal::Any, |topic| topic.internal_segment_bytes.unwrap_or(topic.segment_bytes).into()),
+    ("segment.index.bytes", Removal::Any, |topic| topic.segment_index_bytes.into()),
+    ("message.timestamp.type", Removal::ByAge, |topic| topic.is_log_append_time().into()),
+];
 
 impl Shortening {
     /// `None` if the topic keeps no less than before.
     pub fn of(config: &Config, before: &MetadataImage, after: &MetadataImage, topic: &str) -> Option<Shortening> {
         let has_own_age = |image: &MetadataImage| image.topic_config(topic).is_some_and(|own| own.contains_key("retention.ms"));
         let (was, is) = (topic_settings(config, before, topic), topic_settings(config, after, topic));
-        Shortening::between(&was, &is, has_own_age(after) && !has_own_age(before))
+        Shortening::between(&was, &is, (has_own_age(before), has_own_age(after)))
     }
 
     /// A first `retention.ms` of the topic's own counts whatever its value: records that were old when they arrived then age by their
     /// timestamps.
-    fn between(was: &TopicSettings, is: &TopicSettings, gets_own_age: bool) -> Option<Shortening> {
-        let tighter = |old: i64, new: i64| (is.is_deleted() && new >= 0 && (!was.is_deleted() || old < 0 || new < old)).then_some(new);
-        let former_lag_ms = was.is_compacted().then_some(was.min_compaction_lag_ms);
-        let compaction =
-            Compaction { lag_ms: is.min_compaction_lag_ms, former_lag_ms, roll_ms: is.segment_ms.min(is.max_compaction_lag_ms) };
-        let shortening = Shortening {
-            retention_ms: tighter(if gets_own_age { -1 } else { was.retention_ms }, is.retention_ms),
-            retention_bytes: tighter(was.retention_bytes, is.retention_bytes),
-            compaction: Some(compaction).filter(|new| is.is_compacted() && new.lag_ms < former_lag_ms.unwrap_or(i64::MAX)),
-            drops_tier: was.remote_storage_enable && !is.remote_storage_enable,
+    fn between(was: &TopicSettings, is: &TopicSettings, (had_own_age, has_own_age): (bool, bool)) -> Option<Shortening> {
+        let limit = |value: i64| (is.is_deleted() && value >= 0).then_some(value);
+        let tighter = |old: i64, new: i64| limit(new).filter(|_| !was.is_deleted() || old < 0 || new < old);
+        let (age, size) = (limit(is.retention_ms), limit(is.retention_bytes));
+        let (ageing, retention_ms) = match tighter(was.retention_ms, is.retention_ms) {
+            None if has_own_age && !had_own_age && age.is_some() => (Ageing::NewlyFromTimestamp, age),
+            tighter => (if has_own_age { Ageing::FromTimestamp } else { Ageing::FromArrival }, tighter),
         };
-        (shortening != Shortening::default()).then_some(shortening)
+        let applies = |removal: Removal| match removal {
+            Removal::Compaction => is.is_compacted(),
+            Removal::Any => is.is_compacted() || age.or(size).is_some(),
+            Removal::ByAge => age.is_some() || is.is_compacted() && is.min_compaction_lag_ms > 0,
+        };
+        let hastener = (0..).zip(HASTENERS).find(|(_, (_, removal, measure))| applies(*removal) && measure(is) < measure(was));
+        let hastener = hastener.map(|(place, _)| place);
+        let compaction = Compaction { lag_ms: is.min_compaction_lag_ms, former_lag_ms: was.is_compacted().then_some(was.min_compaction_lag_ms) };
+        let retention_bytes = tighter(was.retention_bytes, is.retention_bytes);
+        let shortening = Shortening {
+            retention_ms,
+            retention_bytes,
+            ageing,
+            compaction: Some(compaction).filter(|new| is.is_compacted() && (new.reaches_further() || hastener.is_some())),
+            drops_tier: was.remote_storage_enable && !is.remote_storage_enable,
+            oversize: size.filter(|_| retention_bytes.is_some() || hastener.is_some()).map(|bytes| (bytes, is.segment_ms)),
+            hastener,
+        };
+        (shortening.tightens_limits() || hastener.is_some()).then_some(shortening)
+    }
+
+    /// False if records only go sooner that the topic had given up before.
+    pub fn tightens_limits(&self) -> bool {
+        self.limits() != Limits::NONE || self.drops_tier || self.compaction.is_some_and(Compaction::reaches_further)
+    }
+
+    /// Whether a setting lets records go sooner within the same limits.
+    pub fn hastens(&self) -> bool {
+        self.hastener.is_some()
+    }
+
+    /// Whether any record may go sooner, also one that is yet to be written. Otherwise only those do that came late.
+    pub fn concerns_all(&self) -> bool {
+        let rest = Shortening { retention_ms: None, ..*self };
+        self.ageing != Ageing::NewlyFromTimestamp || rest.tightens_limits() || self.hastens()
     }
 
     /// The tighter limits of retention.
@@ -75,13 +147,22 @@ impl Shortening {
 
     /// The settings that would delete, for a person.
     pub fn cause(&self) -> String {
+        let late = if self.ageing == Ageing::NewlyFromTimestamp { ", which ages records that came late by their timestamps" } else { "" };
         let causes = [
-            self.retention_ms.map(|ms| format!("retention.ms={ms}")),
+            self.retention_ms.map(|ms| format!("retention.ms={ms}{late}")),
             self.retention_bytes.map(|bytes| format!("retention.bytes={bytes}")),
-            self.compaction.map(|_| "compaction, which keeps only the last record of each key".to_owned()),
+            self.compaction.filter(|new| new.reaches_further()).map(|_| "compaction, which keeps only the last record of each key".to_owned()),
             self.drops_tier.then(|| format!("{ENABLE_KEY}=false")),
+            self.hastener.and_then(|place| HASTENERS.get(usize::from(place))).map(|(name, ..)| format!("the new {name}")),
         ];
         Vec::from_iter(causes.into_iter().flatten()).join(" and ")
+    }
+}
+
+impl Compaction {
+    /// Whether it begins, or reaches younger records than before.
+    fn reaches_further(self) -> bool {
+        self.former_lag_ms.is_none_or(|former_ms| self.lag_ms < former_ms)
     }
 }
 
@@ -107,10 +188,19 @@ mod tests {
             ("cleanup.policy=compact,delete", "cleanup.policy=compact", ""),
             ("", "cleanup.policy=compact", "compaction"),
             ("cleanup.policy=compact min.compaction.lag.ms=5", "cleanup.policy=compact", "compaction"),
+            ("", "segment.ms=1", "the new segment.ms"),
+            ("", "segment.jitter.ms=1", "the new segment.jitter.ms"),
+            ("retention.ms=-1 retention.bytes=9", "retention.ms=-1 retention.bytes=9 segment.bytes=2000000", "the new segment.bytes"),
+            ("", "segment.bytes=2000000000 max.compaction.lag.ms=1 delete.retention.ms=0", ""),
+            ("cleanup.policy=compact", "cleanup.policy=compact max.compaction.lag.ms=1000", "the new max.compaction.lag.ms"),
+            ("cleanup.policy=compact", "cleanup.policy=compact min.cleanable.dirty.ratio=0.4", "the new min.cleanable.dirty.ratio"),
+            ("cleanup.policy=compact", "cleanup.policy=compact delete.retention.ms=0", "the new delete.retention.ms"),
+            ("message.timestamp.type=LogAppendTime", "", "the new message.timestamp.type"),
+            ("", "message.timestamp.type=LogAppendTime", ""),
             ("remote.storage.enable=true", "", "remote.storage.enable=false"),
             ("remote.storage.enable=true", "remote.storage.enable=true local.retention.ms=1", ""),
         ] {
-            let found = Shortening::between(&settings(was), &settings(is), false).map(|found| found.cause()).unwrap_or_default();
+            let found = Shortening::between(&settings(was), &settings(is), (true, true)).map(|found| found.cause()).unwrap_or_default();
             assert_eq!(found.split(',').next(), Some(cause), "from '{was}' to '{is}'");
         }
     }

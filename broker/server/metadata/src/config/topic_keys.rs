@@ -66,8 +66,8 @@ settings! {
         /// The subject for `confluent.value.schema.validation`: `TOPIC-value`, the schema's record name, or `TOPIC-` and that name.
         confluent_value_subject_name_strategy: String = "confluent.value.subject.name.strategy" =>
             Spec::new(SUBJECT_NAME_STRATEGIES[0]).one_of(SUBJECT_NAME_STRATEGIES).dynamic().only_when_set();
-        /// Refuse to delete or trim this topic, and refuse a change of its own or the brokers' settings that would delete records of it
-        /// at once. Coreline's own.
+        /// Refuse to delete or trim this topic, and refuse a change of its own or the brokers' settings that lets records of it go
+        /// sooner, however much later that would be. Coreline's own.
         delete_protection_enable: bool = "delete.protection.enable" => Spec::new("false").dynamic().only_when_set();
         /// How long a tombstone stays after the first compaction that processed it.
         delete_retention_ms: i64 = "delete.retention.ms" =>

@@ -1,6 +1,7 @@
 //! Changes settings for `topic alter`, `config set` and `config unset`: says what differs, and deletes records only with `--execute`.
 
 use clap::Args;
+use coreline_text::figures::count;
 
 use super::rows::{self, Change, ConfigRow, Effect, Resource};
 use crate::client::many::Results;
@@ -14,7 +15,7 @@ pub struct Consent {
     /// Check the change without applying it.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Apply the change even if it deletes records at once. Not needed otherwise.
+    /// Apply the change even if it deletes records, at once or within minutes. Not needed otherwise.
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
 }
@@ -67,16 +68,22 @@ fn decide(
 /// The outcome of a change, and whether to apply it: only if the user's consent covers the effect.
 pub(super) fn conclude(resource: &Resource, differences: Vec<Difference>, effect: &Effect, consent: Consent) -> (Outcome, bool) {
     let name = resource.kind_and_name().1;
-    let deletes = (effect.topics > 0).then_some(Deletion { records: effect.records, unknown_partitions: effect.unknown_partitions });
+    let Effect { records, unknown_partitions, later, topics, .. } = *effect;
+    let deletes = (topics > 0).then_some(Deletion { records, at_once: effect.at_once.unwrap_or(records), later, unknown_partitions, topics });
     for loss in &effect.losses {
         note!("the change {}", harmless(&loss.to_string()));
     }
-    if effect.topics > 1 {
-        note!("in all, it deletes up to {} records that could be counted, in {} topics", effect.records, effect.topics);
+    if topics > 1 {
+        note!("in all, it deletes up to {records} records that could be counted, in {topics} topics");
     }
-    if deletes.is_some() && consent.dry_run {
+    if later > 0 && (topics > 0 || consent.dry_run) {
+        let noun = if topics > 0 { "further record" } else { "record" };
+        note!("later on, up to {} go sooner than before, as they reach the new limits", count(later as usize, noun));
+    }
+    let needs_consent = topics > 0 && !effect.is_only_sooner;
+    if needs_consent && consent.dry_run {
         note!("to apply it, add --execute");
-    } else if deletes.is_some() && !consent.execute {
+    } else if needs_consent && !consent.execute {
         let message = Some("nothing was changed, because deleted records cannot be brought back; add --execute to go on".to_owned());
         return (Outcome { message, changes: differences, deletes, ..Outcome::done(&name, "failed") }, false);
     }

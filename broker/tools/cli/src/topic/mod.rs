@@ -26,7 +26,7 @@ pub(crate) enum TopicCommand {
     List(ListArgs),
     /// Show settings and partitions of topics, with leaders and offsets.
     Describe(DescribeArgs),
-    /// Change the settings of topics. A change that deletes records at once says how many, and needs --execute.
+    /// Change the settings of topics. A change that deletes records says how many and when, and needs --execute.
     Alter(AlterArgs),
     /// Delete topics with all their records. They can be brought back for file.delete.delay.ms, a minute by default.
     Delete(DeleteArgs),

@@ -7,6 +7,6 @@ pub(super) mod deleted_topics;
 pub(super) mod deletion_hold;
 pub(super) mod disks;
 pub(super) mod id_reuse;
-pub(super) mod loss_forecast;
+pub mod loss_forecast;
 pub(super) mod reassignment;
 pub mod shard_move;

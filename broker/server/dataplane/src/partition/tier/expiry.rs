@@ -61,13 +61,12 @@ impl<D: Disk> Partition<D> {
     pub(in crate::partition) async fn tier_start_with(
         &self,
         tiering: &Tiering,
-        total: Limits,
+        (total, ages_from_upload): (Limits, bool),
         now_ms: i64,
         local: Offset,
     ) -> Option<Offset> {
         let tier = self.tier()?;
-        // The change may be the topic's first own `retention.ms`.
-        let retention = Retention { ages_from_upload: false, ..self.retention_of_packs(&tier, total, now_ms).await.ok()? };
+        let retention = Retention { ages_from_upload, ..self.retention_of_packs(&tier, total, now_ms).await.ok()? };
         let (folder, mut entry) = (tier.folder, tier.entry);
         while retention.is_due(&entry) {
             let present = Arc::clone(&entry);

@@ -9,6 +9,8 @@ use coreline_wire::{TopicId, TopicPartition};
 use futures_util::future::join_all;
 
 use crate::config::shortening::Shortening;
+pub use crate::partition::lifecycle::loss_forecast::Forecast;
+use crate::partition::lifecycle::loss_forecast::Question;
 use crate::partition::messages::{PartitionReply, PartitionRequest};
 use crate::runtime::yield_budget::Pace;
 use crate::runtime::{ShardId, clock};
@@ -16,7 +18,7 @@ use crate::shard::{Shard, ShardReply, ShardRequest, ask, route};
 use crate::time;
 
 /// A partition, and in what it would keep less.
-pub type Part = (TopicPartition, Shortening);
+pub type Part = (TopicPartition, Question);
 
 /// Time for one question. After a restart it may have to read indexes.
 pub const COUNTED_WITHIN: Duration = Duration::from_secs(5);
@@ -30,17 +32,17 @@ const PARTS_MAX: usize = 500;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Count {
     /// In the partitions whose leader has answered.
-    pub records: u64,
+    pub forecast: Forecast,
     /// The other partitions.
     pub unknown_partitions: u32,
 }
 
-/// The count of each of these topics.
-pub async fn of_topics(shard: &Rc<Shard>, topics: &[(TopicId, Shortening)]) -> BTreeMap<TopicId, Count> {
+/// The count of each of these topics. It tells apart what expires within this time.
+pub async fn of_topics(shard: &Rc<Shard>, topics: &[(TopicId, Shortening)], within_ms: i64) -> BTreeMap<TopicId, Count> {
     let (mut pace, mut open, deadline) = (Pace::new(), Vec::new(), time::now() + LEADERS_WITHIN);
     for &(topic, shortening) in topics {
         let partitions = shard.image().topic(topic).map_or(0, |topic| topic.partitions.len());
-        open.extend((0..partitions as i32).map(|partition| (TopicPartition { topic, partition }, shortening)));
+        open.extend((0..partitions as i32).map(|partition| (TopicPartition { topic, partition }, Question { shortening, within_ms })));
         pace.steps(partitions).await;
     }
     let mut counts = BTreeMap::<TopicId, Count>::new();
@@ -57,7 +59,7 @@ pub async fn of_topics(shard: &Rc<Shard>, topics: &[(TopicId, Shortening)]) -> B
                 pace.step().await;
                 let count = counts.entry(part.0.topic).or_default();
                 match answered.get(place).copied().flatten() {
-                    Some(records) => count.records = count.records.saturating_add(records),
+                    Some(forecast) => count.forecast += forecast,
                     None if is_last => count.unknown_partitions += 1,
                     None => open.push(*part),
                 }
@@ -71,7 +73,7 @@ pub async fn of_topics(shard: &Rc<Shard>, topics: &[(TopicId, Shortening)]) -> B
 }
 
 /// Ends at the first question that is not answered.
-async fn of_leader(shard: &Rc<Shard>, leader: BrokerId, parts: &[Part]) -> Vec<Option<u64>> {
+async fn of_leader(shard: &Rc<Shard>, leader: BrokerId, parts: &[Part]) -> Vec<Option<Forecast>> {
     let mut all = Vec::with_capacity(parts.len());
     for some in parts.chunks(PARTS_MAX) {
         let counts = match leader == shard.node_id() {
@@ -88,7 +90,7 @@ async fn of_leader(shard: &Rc<Shard>, leader: BrokerId, parts: &[Part]) -> Vec<O
 }
 
 /// The count of each part from the shards of this node; `None` if one does not respond.
-pub async fn of_node(shard: &Rc<Shard>, parts: &[Part]) -> Option<Vec<Option<u64>>> {
+pub async fn of_node(shard: &Rc<Shard>, parts: &[Part]) -> Option<Vec<Option<Forecast>>> {
     let shares = route::split_among(parts.iter().enumerate().map(|(place, part)| (place, part.0, *part)), &shard.owners);
     let asking = async { ask::send(shard, shares, PartitionRequest::Losses).await?.answers().await };
     let mut counts = vec![None; parts.len()];
