@@ -239,7 +239,9 @@ function whileTyping(selector, react) {
   const form = document.querySelector(selector);
   if (!(form instanceof HTMLFormElement)) return;
   let timer = 0;
-  form.addEventListener('input', () => {
+  form.addEventListener('input', ({ target }) => {
+    // These only confirm a preview, whose exact command must stay.
+    if (target instanceof Element && target.matches('[name=confirm], [name=grows]')) return;
     clearTimeout(timer);
     timer = window.setTimeout(() => react(form), TYPING_PAUSE_MS);
   });

@@ -54,6 +54,8 @@ pub(crate) const FAILURES_COUNT_FOR: Duration = Duration::from_secs(60);
 pub(crate) const REMEMBERED_MAX: usize = 400;
 
 pub(crate) const ROWS: usize = 50;
+/// A preview has no further pages. Beyond, it gives the number of the others.
+pub(crate) const PREVIEW_ROWS: usize = 1_000;
 /// The rest of a value is only in its download.
 pub(crate) const VALUE_BYTES_SHOWN: usize = 16 << 10;
 /// The same for a schema.

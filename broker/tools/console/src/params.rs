@@ -44,6 +44,11 @@ impl Params {
         values().find(|value| text.is_empty() || *value == text).ok_or_else(wrong)
     }
 
+    /// The same with one field set.
+    pub(crate) fn with(&self, name: &str, value: String) -> Params {
+        Params(self.0.iter().filter(|field| field.0 != name).cloned().chain([(name.to_owned(), value)]).collect())
+    }
+
     /// The address with these fields changed, and without the mark of a finished change.
     pub(crate) fn link(&self, path: &str, changed: &[(&str, &str)]) -> String {
         let kept = self.0.iter().filter(|(name, _)| name != "done" && changed.iter().all(|other| other.0 != name));

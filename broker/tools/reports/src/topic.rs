@@ -10,6 +10,7 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use crate::client::metadata::{Topic, Topics};
 use crate::client::offsets::{LATEST, by_topic};
 use crate::client::{ClientError, Cluster, Partition, To, topic_name};
+use crate::cluster::state;
 
 /// One topic, also if partitions have no leader. It is never created.
 pub fn find(cluster: &mut Cluster, name: &str) -> Result<Option<Topic>, ClientError> {
@@ -45,4 +46,14 @@ pub fn sizes(cluster: &mut Cluster, partitions: &[Partition]) -> Result<BTreeMap
 /// The end offsets of sorted partitions.
 pub fn ends(cluster: &mut Cluster, partitions: &[Partition]) -> Result<BTreeMap<Partition, i64>, ClientError> {
     Ok(cluster.offsets_at(partitions, LATEST, false)?.into_iter().map(|(partition, at)| (partition, at.offset)).collect())
+}
+
+/// The bytes of each topic on the nodes that tell them. Deleted topics have their hidden names.
+pub fn sizes_with_replicas(cluster: &mut Cluster) -> BTreeMap<String, i64> {
+    let disks = state::read(cluster).map(|state| state::disks(&state, cluster)).unwrap_or_default();
+    let mut sizes = BTreeMap::new();
+    for ((topic, _), bytes) in disks.into_values().flatten().flat_map(|disk| disk.bytes) {
+        *sizes.entry(topic).or_default() += bytes;
+    }
+    sizes
 }

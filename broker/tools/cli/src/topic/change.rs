@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::figures::count;
 use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -246,18 +247,22 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
 #[derive(Serialize)]
 struct TrimRow {
     topic: String,
+    /// A file of these rows trims no later topic with the name.
+    topic_id: String,
     partition: i32,
     /// First offset before the change.
     before: i64,
     /// First offset after the change.
     start: i64,
     end: i64,
+    /// At most so many go.
+    records: i64,
 }
 
 impl Row for TrimRow {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "START", "END"];
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "START", "END", "RECORDS"];
     fn cells(&self) -> Vec<String> {
-        cells![self.topic, self.partition, self.before, self.start, self.end]
+        cells![self.topic, self.partition, self.before, self.start, self.end, self.records]
     }
 }
 
@@ -341,13 +346,15 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Re
         }
         trimmed?;
     }
-    let row = |(p, b): (&Partition, &range::Bounds)| TrimRow {
-        topic: p.0.clone(),
-        partition: p.1,
-        before: b.start,
-        start: starts.get(p).copied().unwrap_or(b.start),
-        end: b.end,
+    let topic_id = topics.first().map(|topic| TopicId(topic.id.into_bytes()).to_string()).unwrap_or_default();
+    let row = |(p, b): (&Partition, &range::Bounds)| {
+        let start = starts.get(p).copied().unwrap_or(b.start);
+        TrimRow { topic: p.0.clone(), topic_id: topic_id.clone(), partition: p.1, before: b.start, start, end: b.end, records: start - b.start }
     };
     let rows: Vec<TrimRow> = bounds.iter().map(row).collect();
-    session.out.rows(&rows)
+    session.out.rows(&rows)?;
+    let records = count(rows.iter().map(|row| row.records.max(0) as usize).sum(), "record");
+    let partitions = count(rows.iter().filter(|row| row.records > 0).count(), "partition");
+    note!("the trim {} up to {records} in {partitions}", if args.dry_run { "deletes" } else { "has deleted" });
+    Ok(())
 }

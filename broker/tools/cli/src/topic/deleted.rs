@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_reports::cluster::state;
 use coreline_reports::moment::show_time;
-use coreline_reports::topic::kept;
+use coreline_reports::topic::{find, kept, sizes, sizes_with_replicas};
 use coreline_text::figures::{count, show_bytes};
 use coreline_wire::message::deleted_topics::{KeptTopic, Request};
 use coreline_wire::{ErrorCode, TopicId};
@@ -16,8 +15,9 @@ use crate::client::{ClientError, Cluster};
 use crate::config::rows::{self, Resource};
 use crate::failure::Failure;
 use crate::out::{Row, harmless, or_dash};
-use crate::outcome::{AT_ONCE, Outcome, each, in_steps, report};
+use crate::outcome::{AT_ONCE, Deletion, Outcome, each, in_steps, report};
 use crate::pattern::Pattern;
+use crate::range::reachable_bounds;
 use crate::remote::Session;
 use crate::topic::{DeleteArgs, UndeleteArgs};
 
@@ -62,7 +62,7 @@ pub(super) fn list(session: &mut Session, patterns: &[Pattern]) -> Result<(), Fa
     check_support(&mut session.cluster)?;
     let mut topics = kept(&mut session.cluster)?;
     topics.retain(|topic| patterns.is_empty() || patterns.iter().any(|pattern| pattern.fits(&topic.name)));
-    let sizes = if topics.is_empty() { BTreeMap::new() } else { sizes(&mut session.cluster) };
+    let sizes = if topics.is_empty() { BTreeMap::new() } else { sizes_with_replicas(&mut session.cluster) };
     let row = |topic: KeptTopic| DeletedRow {
         id: topic.id.to_string(),
         partitions: topic.partitions,
@@ -74,14 +74,29 @@ pub(super) fn list(session: &mut Session, patterns: &[Pattern]) -> Result<(), Fa
     session.out.rows(&Vec::from_iter(topics.into_iter().map(row)))
 }
 
-/// The bytes of each topic, on the nodes that tell them.
-fn sizes(cluster: &mut Cluster) -> BTreeMap<String, i64> {
-    let disks = state::read(cluster).map(|state| state::disks(&state, cluster)).unwrap_or_default();
-    let mut sizes = BTreeMap::new();
-    for ((topic, _), bytes) in disks.into_values().flatten().flat_map(|disk| disk.bytes) {
-        *sizes.entry(topic).or_default() += bytes;
+/// Says what the deletion of the topic with this name would take, if there is one. `Err` is why it cannot be deleted.
+fn announce_replacement(cluster: &mut Cluster, name: &str) -> Result<Option<Deletion>, String> {
+    let Some(present) = find(cluster, name).ok().flatten() else { return Ok(None) };
+    let settings = rows::describe(cluster, &Resource::Topic(name.to_owned()), None).unwrap_or_default();
+    let setting = |name: &str| settings.iter().find(|row| row.name == name)?.value.as_deref();
+    if setting("delete.protection.enable") == Some("true") {
+        return Err(format!("the present topic '{name}' is protected; first run `coreline topic alter {name} --unset delete.protection.enable`"));
     }
-    sizes
+    let led = Vec::from_iter(present.partitions.iter().filter(|one| one.leader >= 0).map(|one| (name.to_owned(), one.index)));
+    let (bounds, _) = reachable_bounds(cluster, &led, false).unwrap_or_default();
+    let records = bounds.values().map(|log| log.end.abs_diff(log.start)).sum();
+    let unknown_partitions = (present.partitions.len() - bounds.len()) as u64;
+    let size = sizes(cluster, &led).ok().map(|all| format!(" ({})", show_bytes(all.values().sum()))).unwrap_or_default();
+    let uncounted = if unknown_partitions > 0 { format!(", and the records of {unknown_partitions} partitions that do not answer") } else { String::new() };
+    let way_back = match setting("file.delete.delay.ms").and_then(|ms| ms.parse().ok()) {
+        Some(0) => "It cannot be brought back".to_owned(),
+        delay_ms => {
+            let delay = delay_ms.map_or_else(|| "its file.delete.delay.ms".to_owned(), show_left);
+            format!("It can be brought back under another name for {delay}, and is then purged")
+        }
+    };
+    note!("this deletes the present topic '{}' with up to {}{size}{uncounted}. {way_back}", harmless(name), count(records as usize, "record"));
+    Ok(Some(Deletion { records, at_once: records, later: 0, unknown_partitions, topics: 1 }))
 }
 
 /// Says how long these topics, which were just deleted, can be brought back. The deletion has succeeded whatever happens here.
@@ -136,8 +151,14 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[P
             );
             Outcome { error: Some(ErrorCode::TopicAlreadyExists.name()), ..failed(why) }
         };
+        let deletes = match args.replace.then(|| announce_replacement(&mut session.cluster, new_name)).transpose() {
+            Ok(deletes) => deletes.flatten(),
+            Err(why) => return Ok(Outcome { error: Some(ErrorCode::PolicyViolation.name()), ..failed(why) }),
+        };
         match (is_preview, taken.contains(new_name)) {
-            (true, true) if args.replace => return Ok(Outcome::done(name, &format!("would be {status}, and the present topic deleted"))),
+            (true, is_taken) if args.replace && (is_taken || deletes.is_some()) => {
+                return Ok(Outcome { deletes, ..Outcome::done(name, &format!("would be {status}, and the present topic deleted")) });
+            }
             (true, true) => return Ok(is_taken()),
             (true, false) => return Ok(Outcome::done(name, &format!("would be {status}"))),
             (false, _) => {}
@@ -145,7 +166,7 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[P
         match bring_back(&mut session.cluster, args, topic.id, new_name) {
             Ok(()) => {
                 back.push(new_name.to_owned());
-                Ok(Outcome::done(name, &status))
+                Ok(Outcome { deletes, ..Outcome::done(name, &status) })
             }
             Err(ClientError::Kafka { code: ErrorCode::TopicAlreadyExists, .. }) => Ok(is_taken()),
             Err(ClientError::Kafka { code: code @ ErrorCode::GroupSubscribedToTopic, message, .. }) => {

@@ -5,22 +5,24 @@ use coreline_text::visible::harmless;
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::plan::Promise;
-use super::{Aftermath, Change, Field, Kind};
+use super::plan::{Plan, Promise};
+use super::{Aftermath, Change, Field, GROWS, Kind};
 use crate::layout::Section;
-use crate::limits::ROWS;
+use crate::limits::{PREVIEW_ROWS, ROWS};
+use crate::pages::topics::ID_FIELD;
 use crate::params::link;
 use crate::parts::{NONE, command, count, name, notice, select, sentence, table};
 use crate::site::Visit;
 
 /// The fields of commands' rows that a preview shows, with their titles.
-const COLUMNS: [(&str, &str); 13] = [
+const COLUMNS: [(&str, &str); 14] = [
     ("topic", "Topic"),
     ("partition", "#Partition"),
     ("before", "#Offset now"),
     ("after", "#Afterwards"),
     ("start", "#Afterwards"),
     ("end", "#End"),
+    ("records", "#Records that go"),
     ("lag", "#Lag afterwards"),
     ("principal", "User"),
     ("permission", "Permission"),
@@ -30,33 +32,46 @@ const COLUMNS: [(&str, &str); 13] = [
     ("host", "Host"),
 ];
 
-pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, message: Markup, preview: Option<(Markup, String)>) -> Markup {
+/// What a form has beside its fields.
+pub(super) struct Parts {
+    pub(super) message: Markup,
+    pub(super) preview: Option<(Markup, Plan)>,
+    pub(super) facts: Vec<(&'static str, String)>,
+    pub(super) topic_id: Option<String>,
+}
+
+pub(super) fn form(visit: &Visit<'_>, change: &Change, section: Section, Parts { message, preview, facts, topic_id }: Parts) -> Markup {
     let params = visit.params;
-    let plan = preview.as_ref().map(|(_, plan)| plan.as_str()).or_else(|| change.confirmed(params));
-    let shown = change.shown(params, plan.is_some());
-    let previewed = plan.map(|plan| format!("{plan}|{}", change.shown(params, false)));
+    let plan = preview.as_ref().map(|(_, plan)| plan.clone()).or_else(|| change.confirmed(params));
+    let shown = change.shown(params, plan.as_ref());
+    let previewed = plan.as_ref().map(|plan| format!("{plan}|{}", change.shown(params, None)));
     let (fixed, open): (Vec<&Field>, Vec<&Field>) = change.fields.iter().partition(|field| field.2 == Kind::Fixed);
     // In the address, because a browser changes the line ends in the fields of a form.
     let action = link(&visit.request.path, &fixed.iter().map(|field| (field.0, params.get(field.0))).collect::<Vec<_>>());
     // Such a change shows its preview by itself, if it deletes anything.
     let has_preview_button = change.preview.is_some() && change.promise != Promise::Deletion;
     let may_apply = !has_preview_button || plan.is_some();
-    let confirm = change.confirm.filter(|_| change.preview.is_none() || plan.is_some());
+    let confirm = change.to_type(params).filter(|_| change.preview.is_none() || plan.is_some());
     let back = if fixed.is_empty() && section == Section::Topics { section.entry().1.to_owned() } else { (change.then)(params) };
     html! {
         form.card.fields #change method="post" action=(action) autocomplete="off" {
             p.muted { (sentence(change.about)) }
             (message)
             input type="hidden" name="token" value=(visit.session.token);
+            @if let Some(id) = topic_id { input type="hidden" name=(ID_FIELD) value=(id); }
             dl {
                 @for field in fixed.iter().filter(|field| params.has(field.0)) {
                     div { dt { (field.1) } dd { (name(params.get(field.0))) } }
                 }
+                @for (label, value) in &facts { div { dt { (label) } dd { (value) } } }
             }
             @for (place, one) in open.iter().enumerate() { (field(one, params.get(one.0), place == 0 && preview.is_none())) }
             @if let Some((preview, _)) = &preview { (preview) }
+            @if plan.is_some() && change.promise == Promise::Deletion {
+                (field(&Field(GROWS, "Also delete the records that are added to this count meanwhile", Kind::Check, ""), params.get(GROWS), false))
+            }
             @if let Some(wanted) = confirm {
-                label { span { "Type " code { (harmless(params.get(wanted))) } " to confirm" } input name="confirm" required autofocus; }
+                label { span { "Type " code { (harmless(wanted)) } " to confirm" } input name="confirm" required autofocus; }
             }
             div { small { "The same in a terminal" } (command(&shown)) }
             .actions {
@@ -114,17 +129,17 @@ pub(super) fn preview(ran: &Ran) -> Markup {
     let all = ran.output.as_array().map_or(&[][..], Vec::as_slice);
     let (keys, titles): (Vec<&str>, Vec<&str>) = COLUMNS.into_iter().filter(|(key, _)| ran.output[0].get(key).is_some()).unzip();
     let rows = html! {
-        @for row in all.iter().take(ROWS) {
+        @for row in all.iter().take(PREVIEW_ROWS) {
             tr { @for (key, title) in keys.iter().zip(&titles) { td.n[title.starts_with('#')] { (cell(&row[key])) } } }
         }
     };
     html! {
         .preview {
             h3 { "Preview " span.muted { "Nothing is changed yet." } }
-            (table(&titles, rows))
-            @if all.len() > ROWS { small { "And " (count(all.len() - ROWS, "more row")) "." } }
-            (differences(&ran.output[0]))
             @for note in ran.notes.iter().take(ROWS) { (notice("warn", note)) }
+            (table(&titles, rows))
+            @if all.len() > PREVIEW_ROWS { small { "And " (count(all.len() - PREVIEW_ROWS, "more row")) "." } }
+            (differences(&ran.output[0]))
         }
     }
 }

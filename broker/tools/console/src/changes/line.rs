@@ -48,8 +48,9 @@ impl Line {
     }
 
     /// The same command with a file of offsets in place of all its options.
-    pub(crate) fn with_offsets(self, file: Vec<u8>) -> Line {
-        Line { options: Vec::new(), input: file, ..self }.value("from-file", "-")
+    pub(crate) fn with_offsets(self, lines: &[&str]) -> Line {
+        let fed_by = Some(lines.iter().fold(r"printf '%s\n'".to_owned(), |words, line| words + " " + &quoted(line)));
+        Line { options: Vec::new(), input: lines.join("\n").into_bytes(), fed_by, ..self }.value("from-file", "-")
     }
 
     pub(crate) fn words(&self) -> Vec<String> {

@@ -12,15 +12,19 @@ mod plan;
 mod resend;
 mod topics;
 
+use std::collections::BTreeMap;
+
+use coreline_client::metadata::Topics;
 use coreline_reports::embed::Ran;
 use coreline_reports::topic;
 use coreline_text::visible::harmless;
 use maud::{Markup, html};
 
 use self::line::Line;
-use self::plan::Promise;
+use self::plan::{Plan, Promise};
 use crate::layout::{Page, Section};
 use crate::params::{Params, link};
+use crate::pages::topics::{ID_FIELD, named};
 use crate::parts::notice;
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
@@ -33,7 +37,7 @@ struct Change {
     title: &'static str,
     about: &'static str,
     fields: &'static [Field],
-    /// The field whose value the user must type, because the change destroys something.
+    /// The field whose value the user must type, because the change destroys something. A new name in the field `as` takes its place.
     confirm: Option<&'static str>,
     preview: Option<Preview>,
     /// What the preview stands for.
@@ -43,6 +47,8 @@ struct Change {
     line: fn(&Params) -> Result<Line, Trouble>,
     /// Values for fields that its empty form begins with.
     suggested: fn(&mut Visit<'_>) -> Vec<(&'static str, String)>,
+    /// What its form shows beside the fixed fields, with labels.
+    facts: fn(&mut Visit<'_>) -> Vec<(&'static str, String)>,
     aftermath: Aftermath,
     /// The page to go to afterwards.
     then: fn(&Params) -> String,
@@ -60,6 +66,7 @@ const PLAIN: Change = Change {
     takes_record: false,
     line: |_| Ok(Line::default()),
     suggested: |_| Vec::new(),
+    facts: |_| Vec::new(),
     aftermath: Aftermath::Plain,
     then: |_| "/".to_owned(),
 };
@@ -105,9 +112,18 @@ enum Kind {
 }
 
 enum Step {
-    /// With its plan.
-    Previewed(Markup, String),
+    Previewed(Markup, Plan),
     Done(Markup),
+}
+
+/// The field with which the user agrees that more records go than a preview has counted.
+const GROWS: &str = "grows";
+
+/// The present id of each name, all zeros if no topic has it.
+fn topic_ids<'a>(visit: &mut Visit<'_>, names: impl Iterator<Item = &'a str>) -> Result<BTreeMap<String, String>, Trouble> {
+    let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names).into_iter().map(str::to_owned));
+    let topics = if names.is_empty() { Vec::new() } else { visit.kafka()?.metadata(Topics::Named(&names))?.topics };
+    Ok(topics.into_iter().map(|topic| (topic.name, topic.id.to_string())).collect())
 }
 
 fn find(name: &str) -> Option<&'static Change> {
@@ -121,7 +137,7 @@ pub(crate) fn answer(visit: &mut Visit<'_>, name: &str) -> Result<Reply, Trouble
     }
     // The script asks for the command while the user types.
     if visit.request.is_refresh {
-        return Ok(Reply::of("text/plain; charset=utf-8", change.shown(params, false).into_bytes()));
+        return Ok(Reply::of("text/plain; charset=utf-8", change.shown(params, None).into_bytes()));
     }
     let suggested = if visit.request.is_post { Vec::new() } else { (change.suggested)(visit) };
     if !suggested.is_empty() && suggested.iter().all(|(field, _)| !params.has(field)) {
@@ -141,7 +157,9 @@ pub(crate) fn answer(visit: &mut Visit<'_>, name: &str) -> Result<Reply, Trouble
         }
     };
     let section = Section::of(then.split('?').next().unwrap_or_default());
-    Ok(Page { status, ..Page::new(section, change.title, form::form(visit, change, section, message, preview)) }.reply(visit))
+    let (facts, topic_id) = ((change.facts)(visit), change.bound_topic(visit));
+    let body = form::form(visit, change, section, form::Parts { message, preview, facts, topic_id });
+    Ok(Page { status, ..Page::new(section, change.title, body) }.reply(visit))
 }
 
 impl Change {
@@ -167,14 +185,44 @@ impl Change {
         line.flag("execute", self.preview == Some(Preview::WithoutExecute) || is_confirmed && self.preview == Some(Preview::Both))
     }
 
-    /// The plan of the preview that the user has confirmed, unless the fields have changed since.
-    fn confirmed<'a>(&self, params: &'a Params) -> Option<&'a str> {
-        params.get("previewed").split_once('|').filter(|(_, command)| *command == self.shown(params, false)).map(|(plan, _)| plan)
+    /// The name that the user must type.
+    fn to_type<'a>(&self, params: &'a Params) -> Option<&'a str> {
+        let new_name = Some(params.get("as").trim()).filter(|name| !name.is_empty() && self.fields.iter().any(|field| field.0 == "as"));
+        self.confirm.map(|field| new_name.unwrap_or(params.get(field)))
     }
 
-    /// The command, or a comment that says why there is none.
-    fn shown(&self, params: &Params, is_confirmed: bool) -> String {
-        match self.command(params).map(|line| self.applied(line, is_confirmed).shown()) {
+    /// The topic that loses records by the change.
+    fn victim<'a>(&self, params: &'a Params) -> Option<&'a str> {
+        self.to_type(params).filter(|name| self.confirm == Some("topic") && !name.is_empty())
+    }
+
+    /// The id of the topic that a form without a preview is about. The form sends it back.
+    fn bound_topic(&self, visit: &mut Visit<'_>) -> Option<String> {
+        let params = visit.params;
+        match params.has(ID_FIELD) {
+            _ if self.preview.is_some() || self.victim(params).is_none() && !self.takes_record => None,
+            true => Some(params.get(ID_FIELD).to_owned()),
+            false => named(visit).ok().map(|topic| topic.id.to_string()),
+        }
+    }
+
+    /// The plan of the preview that the user has confirmed, unless the fields have changed since.
+    fn confirmed(&self, params: &Params) -> Option<Plan> {
+        let (plan, command) = params.get("previewed").split_once('|')?;
+        Plan::parse(plan).filter(|_| command == self.shown(params, None))
+    }
+
+    /// The command that keeps to the offsets of a plan.
+    fn planned(&self, line: Line, plan: Option<&Plan>) -> Line {
+        match plan.and_then(|plan| self.promise.offsets(plan)) {
+            Some(offsets) => line.with_offsets(&offsets),
+            None => line,
+        }
+    }
+
+    /// The command that makes the change, by this plan if it has one, or a comment that says why there is none.
+    fn shown(&self, params: &Params, plan: Option<&Plan>) -> String {
+        match self.command(params).map(|line| self.applied(self.planned(line, plan), plan.is_some()).shown()) {
             Ok(line) if line.len() > crate::limits::VALUE_BYTES_SHOWN => "# The command is too long to show.".to_owned(),
             Ok(line) => line,
             Err(trouble) => format!("# {:.300}", harmless(&trouble.why)),
@@ -183,33 +231,42 @@ impl Change {
 
     fn submit(&self, visit: &mut Visit<'_>) -> Result<Step, Trouble> {
         let params = visit.params;
-        let (mut line, confirmed) = (self.command(params)?, self.confirmed(params));
+        let (line, mut confirmed) = (self.command(params)?, self.confirmed(params));
         let time = line.time().map(times::read).transpose()?;
         // The record would get an id of this cluster's registry, which means something else to its readers.
         if (params.has("schema") || params.has("key-schema")) && visit.site.options.schemas.has_other_registry() {
             return Err(Trouble::input("This console decodes by another registry. Encode with `coreline produce --registry URL`."));
         }
-        if let Some(file) = confirmed.and_then(|plan| self.promise.file(plan)) {
-            line = line.with_offsets(file);
+        if params.has(ID_FIELD) {
+            named(visit)?;
         }
-        let mut has_plan = false;
+        let mut again = None;
+        if let Some(plan) = &confirmed {
+            let is_same = topic_ids(visit, plan.topics.keys().map(String::as_str))? == plan.topics;
+            let why = if is_same { "the effect is no longer that of the last preview" } else { "a topic was deleted or created anew" };
+            again = Some(format!("Nothing was changed, because {why}. This is the present effect."));
+            confirmed = confirmed.filter(|_| is_same);
+        }
+        let line = self.planned(line, confirmed.as_ref());
         if self.preview.is_some() {
             let mut ran = self.run(visit, self.tried(line.clone()))?;
-            let plan = self.promise.plan(&ran.output);
-            has_plan = plan.is_some();
-            if let Some(plan) = plan.filter(|plan| !confirmed.is_some_and(|confirmed| self.promise.holds(confirmed, plan))) {
-                let again = "Nothing was changed, because the effect is no longer that of the last preview. This is the present one.";
-                ran.notes.splice(..0, confirmed.map(|_| again.to_owned()).or(time.map(times::understood)));
-                return Ok(Step::Previewed(form::preview(&ran), plan));
+            match self.promise.effect(&ran.output) {
+                None => confirmed = None,
+                Some(effect) if confirmed.as_ref().is_some_and(|plan| self.promise.holds(&plan.effect, &effect, params.has(GROWS))) => {}
+                Some(effect) => {
+                    let topics = topic_ids(visit, self.promise.topics(&ran.output).into_iter().chain(self.victim(params)))?;
+                    ran.notes.splice(..0, again.or(time.map(times::understood)));
+                    return Ok(Step::Previewed(form::preview(&ran), Plan { topics, effect }));
+                }
             }
         }
-        if let Some(wanted) = self.confirm.filter(|_| has_plan || self.preview.is_none()).map(|field| harmless(params.get(field)))
+        if let Some(wanted) = self.to_type(params).filter(|_| confirmed.is_some() || self.preview.is_none()).map(harmless)
             && params.get("confirm").trim() != wanted.trim()
         {
             return Err(Trouble::input(format!("Nothing was changed. Type `{wanted}` to confirm.")));
         }
-        let ran = self.run(visit, self.applied(line, has_plan))?;
-        Ok(Step::Done(form::done(self, &ran, &self.shown(params, has_plan), self.undo(visit))))
+        let ran = self.run(visit, self.applied(line, confirmed.is_some()))?;
+        Ok(Step::Done(form::done(self, &ran, &self.shown(params, confirmed.as_ref()), self.undo(visit))))
     }
 
     /// The address of the form that takes the change back, and its command.
@@ -226,7 +283,7 @@ impl Change {
         };
         let fields = Vec::from_iter(self.fields.iter().map(|field| (field.0, params.get(field.0))).chain([("id", id.as_str())]));
         let address = link(&format!("/change/{name}"), &fields);
-        let command = find(name)?.shown(&Params::parse(&[], address.split_once('?')?.1), true);
+        let command = find(name)?.shown(&Params::parse(&[], address.split_once('?')?.1), None);
         Some((address, command))
     }
 
@@ -235,6 +292,8 @@ impl Change {
         if ran.code != 0 {
             let open = self.fields.iter().filter(|field| field.2 != Kind::Fixed);
             let labels = Vec::from_iter(open.map(|field| (field.0, field.1.split(';').next().unwrap_or_default())));
+            // In a terminal they show that the command lives.
+            ran.notes.retain(|note| !note.starts_with("waiting: "));
             return Err(Trouble::of_command(400, advice::for_form(&ran.notes.join("\n"), &labels)));
         }
         // Here a button does that.

@@ -2,6 +2,7 @@
 
 use coreline_registry::Deleted;
 use coreline_reports::coding::{base64, from_hex};
+use coreline_reports::{now_ms, topic};
 use serde_json::json;
 
 use super::Kind::{Check, Fixed, Lines, Menu, Number, Optional, Required};
@@ -9,6 +10,7 @@ use super::line::{Line, quoted};
 use super::plan::Promise;
 use super::{Aftermath, Change, Field, PLAIN, Preview};
 use crate::params::{Params, link};
+use crate::parts::{duration, time};
 use crate::reply::Trouble;
 use crate::site::Visit;
 
@@ -21,7 +23,7 @@ const VALUE: Field = Field(
     "Times and sizes may have a unit, such as `7d` or `1 GiB`. `coreline config --docs` explains every setting.",
 );
 const OF_SETTINGS: Change = Change {
-    about: "It applies at once. If it would delete records, a preview says how many first.",
+    about: "It applies at once. If it would delete records, a preview first says how many and when.",
     confirm: Some("topic"),
     preview: Some(Preview::Both),
     promise: Promise::Deletion,
@@ -64,7 +66,7 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "unset-setting",
         title: "Use the default",
-        about: "The topic follows the brokers' setting again. If that would delete records, a preview says how many first.",
+        about: "The topic follows the brokers' setting again. If that would delete records, a preview first says how many and when.",
         fields: &[TOPIC, SETTING],
         line: |p| Ok(on_topic("topic alter", p)?.value("unset", p.need("setting")?)),
         ..OF_SETTINGS
@@ -81,7 +83,7 @@ pub(super) const ALL: &[Change] = &[
     Change {
         name: "trim-topic",
         title: "Trim topic",
-        about: "Deletes the oldest records for good. The preview shows where each partition will begin.",
+        about: "Deletes the oldest records for good. The preview shows how many go, and where each partition will begin.",
         fields: &[
             TOPIC,
             Field("offset", "Delete before", Required, "An offset, `end`, `-100` from the end, or a time: `@-2h`, `@2026-11-22T10:00Z`."),
@@ -115,6 +117,10 @@ pub(super) const ALL: &[Change] = &[
             Field("as", "New name", Optional, "The old one if empty."),
             Field("replace", "Delete a topic that has the name now; its consumers must be stopped", Check, ""),
         ],
+        confirm: Some("topic"),
+        preview: Some(Preview::WithDryRun),
+        promise: Promise::Deletion,
+        facts: time_left,
         line: |p| {
             let line = on_topic("topic undelete", p)?.option("id", p.get("id")).option("as", p.get("as").trim());
             Ok(line.flag("replace", p.has("replace")))
@@ -202,6 +208,15 @@ fn pairs<'a>(params: &'a Params, field: &str) -> Result<Vec<(&'a str, &'a str)>,
         pair => pair.ok_or_else(|| Trouble::input(format!("Line {number} of the {field} is not NAME=VALUE: '{line}'."))),
     };
     (1..).zip(params.get(field).lines()).filter(|(_, line)| !line.trim().is_empty()).map(pair).collect()
+}
+
+/// How long the deleted topic of a form can still be brought back.
+fn time_left(visit: &mut Visit<'_>) -> Vec<(&'static str, String)> {
+    let params = visit.params;
+    let Some(mut kept) = visit.kafka().ok().and_then(|client| topic::kept(client).ok()) else { return Vec::new() };
+    kept.retain(|topic| topic.name == params.get("topic") && (!params.has("id") || topic.id.to_string() == params.get("id")));
+    let left = |ms: i64| format!("{}, until {} UTC", duration(ms), time(now_ms().saturating_add(ms) / 1_000 * 1_000).trim_end_matches(".000"));
+    vec![("Time left", kept.iter().map(|topic| topic.left_ms).min().map_or_else(|| "none: it is not kept".to_owned(), left))]
 }
 
 /// The subjects that serializers use for the topic. Its readers would fail on a record without them.

@@ -1,5 +1,6 @@
 //! Downloads of many records, as JSON lines or CSV: the rows that a page has listed, or all records that its form selects.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -60,7 +61,7 @@ fn listed(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result<(
     Ok(())
 }
 
-/// Partition by partition, up to the ends that they have now. It fails rather than leave out a record.
+/// Partition by partition, up to the ends that they had when the list was made. It fails rather than leave out a record.
 fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result<(), Trouble> {
     let params = visit.params;
     let filter = Filter::of(params)?;
@@ -76,8 +77,10 @@ fn selected(visit: &mut Visit<'_>, topic: &Topic, file: &mut File<'_>) -> Result
     let decoder = sieve::decoder(visit, &topic.name, filter.is_some() || file.is_csv)?;
     let mut sieve = Sieve { filter, since_ms: records::since_ms(start), decoder, memory: &visit.site.memory };
     let mut export = Export { committed, file, records: 0, flushed: Instant::now(), is_lowered: false };
+    let ends = BTreeMap::from_iter(records::places(params.get("ends"))?);
     for ((partition, bounds), first) in bounds.iter().zip(starts.values()) {
-        export.partition(visit, &mut sieve, partition, bounds.start.max(*first)..bounds.end)?;
+        let end = ends.get(&partition.1).map_or(bounds.end, |end| bounds.end.min(*end));
+        export.partition(visit, &mut sieve, partition, bounds.start.max(*first)..end)?;
     }
     match sieve.filter.and_then(|filter| filter.refusal) {
         Some(why) if export.records == 0 => Err(Trouble::input(why)),

@@ -17,7 +17,7 @@ mod schemas;
 mod search;
 mod stopping;
 mod tier;
-mod topics;
+pub(crate) mod topics;
 mod trends;
 mod troubleshooting;
 mod verdict;

@@ -9,6 +9,7 @@ use coreline_schema::json::is_valid;
 use maud::{Markup, html};
 
 use super::{explanation, schemas, topics};
+use super::topics::ID_FIELD;
 use crate::layout::{Page, Section};
 use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
 use crate::outlet::Download;
@@ -33,7 +34,7 @@ pub(super) fn partition(topic: &Topic, index: i64) -> Result<Partition, Trouble>
 pub(super) fn address(params: &Params, partition: i32, offset: i64) -> String {
     let place = [("topic", params.get("topic")), ("partition", &partition.to_string()), ("offset", &offset.to_string())];
     let forms = sieve::FORM_FIELDS.map(|field| (field, Some(params.get(field)).filter(|form| *form != "auto").unwrap_or_default()));
-    link("/record", &[&place[..], &forms].concat())
+    link("/record", &[&place[..], &forms, &[(ID_FIELD, params.get(ID_FIELD))]].concat())
 }
 
 /// The partition and offset that the request names.
@@ -55,7 +56,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     visit.offers.topic = Allowed::on_topic(visit.kafka()?, &at.0.0);
     // Who may not write here may still resend to another topic.
     let target = if visit.offers.has("produce") { at.0.0.as_str() } else { "" };
-    let own = ["topic", "partition", "offset"].map(|field| (field, visit.params.get(field)));
+    let own = ["topic", "partition", "offset", ID_FIELD].map(|field| (field, visit.params.get(field)));
     let explained = explanation::part(visit, &at);
     let body = html! {
         .card { .detail {
@@ -67,7 +68,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
                 }
                 a.button.small href=(visit.here(&[("view", "")])) { "Link" }
                 @for (part, title) in PARTS { a.button.small href=(link(&link("/record/download", &own), &[("part", part)])) { (title) } }
-                @if fate.is_none() { (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", target)])) }
+                @if fate.is_none() { (action(visit, "small", "Resend", "resend", &[own[0], own[1], own[2], ("target", target), own[3]])) }
                 nav.switch aria-label="Delay" { a href=(visit.here(&[("explain", "1")])) { "Why was it late?" } }
             }
             (explained)

@@ -10,6 +10,7 @@ use coreline_reports::{now_ms, partition_list, range};
 use maud::{Markup, html};
 
 use super::search::{self, NO_PROGRESS, Progress};
+use super::topics::ID_FIELD;
 use super::verdict::{self, Reach};
 use super::{record, topics};
 use crate::layout::Page;
@@ -57,7 +58,7 @@ struct Found {
 pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let topic = topics::named(visit)?;
     let (status, results) = match find(visit, &topic) {
-        Ok(found) => (200, results(visit, &found)),
+        Ok(found) => (200, results(&visit.params.with(ID_FIELD, topic.id.to_string()), &found)),
         Err(trouble) if trouble.status < 500 => (trouble.status, notice("bad", &trouble.why)),
         Err(trouble) => return Err(trouble),
     };
@@ -289,8 +290,7 @@ fn toolbar(params: &Params) -> Markup {
     }
 }
 
-fn results(visit: &Visit<'_>, found: &Found) -> Markup {
-    let params = visit.params;
+fn results(params: &Params, found: &Found) -> Markup {
     let topic = params.get("topic");
     let is_live = params.get("from") == "live";
     let rows = html! {
@@ -299,14 +299,17 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
             tr.gap { td colspan="6" { "More has arrived than a live tail reads. Records may be left out here." } }
         }
     };
-    let tail = is_live.then(|| visit.here(&[("cursor", ""), ("after", &show_places(&mut found.ends.clone().into_iter()))]));
+    let tail = is_live.then(|| params.link("/records", &[("cursor", ""), ("after", &show_places(&mut found.ends.clone().into_iter()))]));
     html! {
         .results {
             // The script keeps these from step to step, and replaces the doubts.
             .notes {
                 @if let Some(ms) = found.since_ms { (notice("info", &times::understood(ms))) }
-                @if let Some(home) = &found.home { (search::home_notice(visit, home)) }
+                @if let Some(home) = &found.home { (search::home_notice(params, home)) }
                 @for warning in &found.warnings { (notice("warn", warning)) }
+                @if found.progress.listed.is_empty() && verdict::compares_a_time(params.get("q")) {
+                    (notice("info", "This searches the contents of records. For the time at which they were written, choose Time under Start."))
+                }
                 (undecoded(&found.rows))
             }
             .doubts { (verdict::doubts(params, &found.effort.tally, found.effort.undecoded.as_deref(), !found.progress.listed.is_empty())) }
@@ -323,7 +326,7 @@ fn results(visit: &Visit<'_>, found: &Found) -> Markup {
                     (empty("No records here", &format!("Choose another start, or send one: `coreline produce {topic} -v hello`.")))
                 }
             }
-            .pager { @if is_live { span { "Waiting for new records. They appear at the top." } } @else { (pager(visit, found)) } }
+            .pager { @if is_live { span { "Waiting for new records. They appear at the top." } } @else { (pager(params, found)) } }
         }
     }
 }
@@ -345,10 +348,9 @@ fn undecoded(rows: &[Row]) -> Markup {
     html! { @for (part, why) in reasons { p.notice.warn { (part) " shown as bytes: " (bytes::line(why.as_bytes(), why.len())) } } }
 }
 
-fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
+fn pager(params: &Params, found: &Found) -> Markup {
     let Found { progress, rest, effort, .. } = found;
-    let params = visit.params;
-    let topic = params.get("topic");
+    let [topic, id] = ["topic", ID_FIELD].map(|field| (field, params.get(field)));
     let is_cut_short = found.is_cut_short();
     let runs_on = is_cut_short && params.has("q");
     let cursor = show_places(&mut rest.iter().map(|(index, rest)| (*index, if found.is_backward { rest.end } else { rest.start })));
@@ -357,11 +359,16 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
     let home = search::home_field(found.home.as_ref());
     let carried = NO_PROGRESS.iter().zip(&saved).map(|((field, _), value)| (*field, value.as_str()));
     let since = found.since_ms.map(|ms| ms.to_string()).unwrap_or_default();
-    let start = [("since", since.as_str()), ("starts", found.starts.as_str())];
+    // Going backwards, no page lists what has come since the first one.
+    let ends = match found.is_backward && params.has("ends") {
+        true => params.get("ends").to_owned(),
+        false => show_places(&mut found.ends.clone().into_iter()),
+    };
+    let start = [("since", since.as_str()), ("starts", found.starts.as_str()), ("ends", ends.as_str())];
     let next: Vec<(&str, &str)> = carried.chain([("cursor", cursor.as_str()), ("home", home.as_str())]).chain(start).collect();
     let has_more = !cursor.is_empty() || !progress.is_first_page;
     let forms = FORM_FIELDS.map(|field| (field, params.get(field)));
-    let csv = link("/records/export", &[("topic", topic), ("list", &listed), ("format", "csv"), forms[0], forms[1]]);
+    let csv = link("/records/export", &[topic, ("list", &listed), ("format", "csv"), forms[0], forms[1], id]);
     html! {
         span role=[runs_on.then_some("status")] {
             (count(progress.listed.len(), "record"))
@@ -382,7 +389,7 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
                 a.button.small href=(export(params, &start, "csv")) title=(EXPORT_HINT) { "All as CSV" }
             }
             @if !listed.is_empty() {
-                a.button.small href=(link("/records/download", &[("topic", topic), ("list", &listed)])) {
+                a.button.small href=(link("/records/download", &[topic, ("list", &listed), id])) {
                     @if has_more { "Download page" } @else { "Download" }
                 }
                 a.button.small href=(csv) { @if has_more { "Page as CSV" } @else { "CSV" } }
@@ -393,7 +400,7 @@ fn pager(visit: &Visit<'_>, found: &Found) -> Markup {
             button.small.stop.when-running type="button" { "Stop" }
         }
         @if !cursor.is_empty() {
-            a.button.small.primary[is_cut_short].resume[runs_on].when-stopped[runs_on] rel="next" href=(visit.here(&next)) {
+            a.button.small.primary[is_cut_short].resume[runs_on].when-stopped[runs_on] rel="next" href=(params.link("/records", &next)) {
                 @if is_cut_short { "Continue" } @else if found.is_backward { "Older" } @else { "Newer" }
             }
         }

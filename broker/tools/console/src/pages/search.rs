@@ -101,7 +101,7 @@ pub(super) fn home_field(home: Option<&KeyHome>) -> String {
     }
 }
 
-pub(super) fn home_notice(visit: &Visit<'_>, home: &KeyHome) -> Markup {
+pub(super) fn home_notice(params: &Params, home: &KeyHome) -> Markup {
     match home {
         KeyHome::Anywhere(why) => notice("info", &format!("All partitions are read, because {why}.")),
         KeyHome::Likely(indexes) => html! {
@@ -110,7 +110,7 @@ pub(super) fn home_notice(visit: &Visit<'_>, home: &KeyHome) -> Markup {
                 @if indexes.len() == 1 { " is" } @else { " are" }
                 " read: the hash of this key leads there, and a sample of the topic's keys follows the hash. A record is missed if its "
                 "producer chose another partition, or wrote before partitions were added. "
-                a href=(visit.here(&[&NO_PROGRESS[..], &[("cursor", ""), ("home", "all")]].concat())) { "Search all partitions" }
+                a href=(params.link("/records", &[&NO_PROGRESS[..], &[("cursor", ""), ("home", "all")]].concat())) { "Search all partitions" }
             }
         },
     }

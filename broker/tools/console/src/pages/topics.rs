@@ -10,6 +10,7 @@ use coreline_reports::cluster::allowed::Allowed;
 use coreline_reports::embed::{Partition, Topic, TopicPartition, activity, show_bytes};
 use coreline_reports::group::lag;
 use coreline_reports::{range, topic};
+use coreline_wire::acl::Operation;
 use maud::{Markup, html};
 
 use super::trends::{self, bytes_rate, records_rate};
@@ -25,6 +26,8 @@ use crate::reply::Trouble;
 use crate::site::Visit;
 use crate::sorting::{self, Column, Rank, Sorting};
 
+/// The field of links and forms that mean one topic, and no later one with its name.
+pub(crate) const ID_FIELD: &str = "topic-id";
 const TABS: &[(&str, &str)] = &[
     ("/records", "Records"),
     ("/topic/partitions", "Partitions"),
@@ -106,14 +109,17 @@ pub(super) fn deleted(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     all.retain(|topic| passes_filter(visit, &topic.name));
     all.reverse();
     let (shown, pager) = paged(visit, "page", &all)?;
+    let may_ask = !shown.is_empty() && Allowed::on_cluster(visit.kafka()?).has(Operation::Describe);
+    let sizes = if may_ask { topic::sizes_with_replicas(visit.kafka()?) } else { BTreeMap::new() };
     let rows = html! {
         @for topic in shown { tr {
             td.name { (name(&topic.name)) }
             td { (topic.id.to_string()) }
-            td.n { (number(topic.partitions.into())) }
-            td { (crate::parts::time(topic.deleted_at_ms)) }
-            td.n { (duration(topic.left_ms)) }
-            td { (action(visit, "small", "Undelete", "undelete-topic", &[("topic", &topic.name), ("id", &topic.id.to_string())])) }
+            td.n data-title="Partitions" { (number(topic.partitions.into())) }
+            td.n data-title="Size" { (known(sizes.get(&topic.hidden_name).copied().map(show_bytes))) }
+            td data-title="Deleted" { (crate::parts::time(topic.deleted_at_ms)) }
+            td.n data-title="Time left" { (duration(topic.left_ms)) }
+            td.buttons { (action(visit, "small", "Undelete", "undelete-topic", &[("topic", &topic.name), ("id", &topic.id.to_string())])) }
         } }
     };
     let body = html! {
@@ -122,7 +128,7 @@ pub(super) fn deleted(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             @if shown.is_empty() {
                 (empty("No deleted topic is kept", "A deleted topic stays for `file.delete.delay.ms`, unless space or memory is short."))
             } @else {
-                (table(&["Topic", "Id", "#Partitions", "Deleted", "#Time left", ""], rows)) (pager)
+                (table(&["Topic", "Id", "#Partitions", "#Size", "Deleted", "#Time left", ""], rows)) (pager)
             }
         }
     };
@@ -246,10 +252,16 @@ fn records_rates(visit: &mut Visit<'_>, topics: &[Topic], counted: &[Rates], act
     Ok(topics.iter().zip(counted).map(of_topic).collect())
 }
 
-/// The topic that the request names.
-pub(super) fn named(visit: &mut Visit<'_>) -> Result<Topic, Trouble> {
-    let name = visit.params.need("topic")?;
-    topic::find(visit.kafka()?, name)?.ok_or_else(|| Trouble::new(404, format!("Topic '{name}' does not exist.")))
+/// The topic that the request names. It must have the id in [`ID_FIELD`], if that is given.
+pub(crate) fn named(visit: &mut Visit<'_>) -> Result<Topic, Trouble> {
+    let params = visit.params;
+    let name = params.need("topic")?;
+    let topic = topic::find(visit.kafka()?, name)?.ok_or_else(|| Trouble::new(404, format!("Topic '{name}' does not exist.")))?;
+    if params.has(ID_FIELD) && params.get(ID_FIELD) != topic.id.to_string() {
+        let why = format!("Topic '{name}' was deleted and created anew since that page was loaded. Open it again from the list of topics.");
+        return Err(Trouble::new(409, why));
+    }
+    Ok(topic)
 }
 
 fn learn_offers(visit: &mut Visit<'_>, topic: &Topic) -> Result<(), Trouble> {
@@ -360,7 +372,7 @@ pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
             td.mono { (row.name) }
             td.name { span.mono { (name(value)) } @if let Some(words) = readable(row) { span.muted { " · " (words) } } }
             td { @if row.source == "default" { span.muted { "default" } } @else { (badge("info", row.source)) } }
-            td.n {
+            td.n.buttons {
                 @if row.source == "topic" { (action(visit, "small", "Use default", "unset-setting", &fields[..2])) }
                 @if !row.read_only { (action(visit, "small", "Edit", "set-setting", &fields)) }
             }

@@ -74,3 +74,9 @@ fn scope(params: &Params) -> String {
     let aborted = if params.get("isolation") == "all" { "" } else { " To search aborted records too, choose All under Transactions." };
     format!("{place}{aborted}")
 }
+
+/// Whether a search such as `timestamp>-30m` may mean the time of the records themselves.
+pub(super) fn compares_a_time(query: &str) -> bool {
+    let field = |before: &str| before.trim_end().rsplit(|c: char| !c.is_alphanumeric()).next().map(str::to_lowercase);
+    query.match_indices(['<', '>']).filter_map(|(at, _)| field(&query[..at])).any(|name| ["timestamp", "time", "ts", "date"].contains(&&*name))
+}
