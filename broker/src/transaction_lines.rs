@@ -52,6 +52,10 @@ trait Call: Serialize + DeserializeOwned + 'static {
 
     /// The time after which the other node gives up on it.
     fn patience(&self) -> Duration;
+    /// Whether the node at the other end can read it. Otherwise it fails without being sent.
+    fn suits(&self, _: &Link) -> bool {
+        true
+    }
     async fn serve(self, shard: &Rc<Shard>) -> Option<Self::Reply>;
 }
 
@@ -74,6 +78,10 @@ impl Call for calls::Call {
 
     fn patience(&self) -> Duration {
         calls::ANSWERED_WITHIN
+    }
+
+    fn suits(&self, link: &Link) -> bool {
+        calls::Call::suits(self, link.other())
     }
 
     async fn serve(self, shard: &Rc<Shard>) -> Option<calls::Reply> {
@@ -169,7 +177,14 @@ impl<C: Call> Lines<C> {
                 if link.other().node_id != node {
                     return Err(io::Error::other("another node answers there"));
                 }
-                or(line.outbox.send_all(&link), line.receive_all(&link)).await
+                let is_sent = |number, call: &C| {
+                    let suits = call.suits(&link);
+                    if !suits {
+                        line.waiting.borrow_mut().remove(&number);
+                    }
+                    suits
+                };
+                or(line.outbox.send_all(&link, is_sent), line.receive_all(&link)).await
             };
             let closed = async {
                 line.closed.at_least(1).await;
@@ -220,11 +235,11 @@ impl<M: Serialize> Outbox<M> {
         self.sender.wake();
     }
 
-    async fn send_all(&self, link: &Link) -> io::Result<()> {
+    async fn send_all(&self, link: &Link, is_sent: impl Fn(u32, &M) -> bool) -> io::Result<()> {
         loop {
             self.sender.wait_until(|| !self.queue.borrow().is_empty()).await;
             let next = self.queue.borrow_mut().pop_front();
-            if let Some((number, message)) = next {
+            if let Some((number, message)) = next.filter(|(number, message)| is_sent(*number, message)) {
                 link.send(TRANSACTION, number, &message, &[]).await?;
             }
         }
@@ -245,7 +260,7 @@ async fn answer<C: Call>(shard: Rc<Shard>, link: Link) -> io::Result<()> {
         }
         Err(io::Error::other("too many open calls"))
     };
-    or(outbox.send_all(&link), receiving).await
+    or(outbox.send_all(&link, |_, _| true), receiving).await
 }
 
 /// Runs a task until it ends or the shard drains.

@@ -353,10 +353,28 @@ pub struct FetchedOffset {
     pub leader_epoch: LeaderEpoch,
     /// Metadata string of the client.
     pub metadata: String,
-    /// Nothing is committed, and the offset stands for the partition's first record, which only its leader knows.
-    pub is_start: bool,
+    /// Nothing is committed, and the offset stands for a place that only the partition's leader knows.
+    pub implied: Option<Implied>,
     /// `UNSTABLE_OFFSET_COMMIT`, or none.
     pub error: ErrorCode,
+}
+
+/// The place of a group in a partition in which it has committed nothing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Implied {
+    /// The first record, because the partition was added.
+    Start,
+    /// The one that it had when the topic was deleted.
+    Resumed(std::sync::Arc<Resumption>),
+}
+
+/// How that place is found (`group/interruption.rs`).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Resumption {
+    /// It is that of the first record from this time on, and at most the end at the deletion.
+    pub since_ms: i64,
+    /// It is the first record if, in one of these other partitions, that rule gives this offset or a later one.
+    pub backlogs: Vec<(i32, Offset)>,
 }
 
 impl FetchedOffset {
@@ -367,7 +385,7 @@ impl FetchedOffset {
             offset: Offset::NONE,
             leader_epoch: LeaderEpoch::NONE,
             metadata: String::new(),
-            is_start: false,
+            implied: None,
             error: ErrorCode::None,
         }
     }

@@ -1,13 +1,13 @@
 //! Tells which partitions were added to a topic after a group's first offset in it. The group starts those at their first record.
 //!
 //! Each offset carries the number of partitions that its topic had at that moment, and hands it on to the next commit. So the answer needs
-//! no clock, and no coordinator has to see the topic grow.
+//! no clock, and no coordinator has to see the topic grow. An offset that is deleted there is stored as -1, which says that it is none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use coreline_wire::TopicId;
-use coreline_wire::ids::Offset;
+use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::admin::append_in_parts;
 use super::deleted_topics::look_again_soon;
@@ -17,10 +17,10 @@ use crate::cluster::Cluster;
 use crate::group::record::{OffsetValue, Record};
 
 /// The offsets of one group in one topic.
-type Stored = BTreeMap<i32, OffsetValue>;
+pub(super) type Stored = BTreeMap<i32, OffsetValue>;
 
 /// Offsets of a deleted topic with the same name do not count, and -1 is how clients commit none.
-fn is_place_in(value: &OffsetValue, id: TopicId) -> bool {
+pub(super) fn is_place_in(value: &OffsetValue, id: TopicId) -> bool {
     value.topic_id == id && value.offset >= Offset::ZERO
 }
 
@@ -39,6 +39,22 @@ pub(super) fn first_partitions(cluster: &Cluster, (name, id): (&str, TopicId), t
 /// The partitions that a topic has got since the first of these offsets.
 pub(super) fn added(cluster: &Cluster, name: &str, stored: &Stored) -> Range<i32> {
     cluster.topic(name).and_then(|(id, count)| Some(carried(stored, id)?..count)).unwrap_or_default()
+}
+
+/// Whether a stored -1 only keeps the group from getting a place in this partition. It is not listed.
+pub(super) fn is_deletion(partition: i32, value: &OffsetValue) -> bool {
+    value.offset < Offset::ZERO && (value.interruption.is_some() || value.first_partitions.is_some_and(|first| partition >= first))
+}
+
+/// The records that say so for these deleted offsets of a topic, as far as the offsets that stay would give them a place.
+pub(super) fn deletions(ctx: &Context<'_>, (group, topic): (&str, &str), stored: &Stored, deleted: &BTreeSet<i32>) -> Vec<Record> {
+    let Some((id, count)) = ctx.cluster.topic(topic) else { return Vec::new() };
+    let staying = stored.iter().filter(|(partition, value)| !deleted.contains(partition) && is_place_in(value, id)).map(|(_, value)| value);
+    let Some(model) = staying.max_by_key(|value| (value.interruption.is_some(), value.first_partitions.is_some())) else { return Vec::new() };
+    let (offset, leader_epoch, commit_timestamp_ms) = (Offset::NONE, LeaderEpoch::NONE, ctx.now.wall_ms);
+    let none = OffsetValue { offset, leader_epoch, metadata: String::new(), commit_timestamp_ms, ..model.clone() };
+    let record = |partition: &i32| Record::Offset { group: group.to_owned(), topic: topic.to_owned(), partition: *partition, value: Some(none.clone()) };
+    deleted.iter().filter(|partition| (0..count).contains(*partition) && is_deletion(**partition, &none)).map(record).collect()
 }
 
 impl Slot {

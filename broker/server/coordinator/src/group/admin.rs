@@ -1,11 +1,12 @@
 //! ListGroups, DescribeGroups, DeleteGroups and OffsetDelete, for administrators.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coreline_metadata::protocol_text;
 use coreline_wire::error_code::ErrorCode;
 
+use super::added_partitions::deletions;
 use super::embedded::CONSUMER;
 use super::member::Member;
 use super::state::ClassicState;
@@ -112,8 +113,15 @@ impl Slot {
                 || self.image.pending.has(&request.group_id, topic, *partition)
                 || on_the_way.contains(&(*topic, *partition))
         };
-        let keys: BTreeSet<(&str, i32)> = asked.filter(known).collect();
-        let records: Vec<Record> = keys.into_iter().map(|(topic, partition)| tombstone(&request.group_id, topic, partition)).collect();
+        let (mut records, mut by_topic) = (Vec::new(), BTreeMap::<&str, BTreeSet<i32>>::new());
+        asked.for_each(|(topic, partition)| _ = by_topic.entry(topic).or_default().insert(partition));
+        for (topic, partitions) in by_topic {
+            let keys = partitions.iter().map(|partition| (topic, *partition)).filter(known);
+            records.extend(keys.map(|(topic, partition)| tombstone(&request.group_id, topic, partition)));
+            if let Some(stored) = self.image.offsets.get(&request.group_id).and_then(|topics| topics.get(topic)) {
+                records.extend(deletions(ctx, (&request.group_id, topic), stored, &partitions));
+            }
+        }
         if records.is_empty() {
             return ctx.answer(token, GroupResponse::DeletedOffsets(answer));
         }

@@ -112,6 +112,7 @@ mod tests {
             expire_timestamp_ms: -1,
             topic_id: coreline_wire::TopicId::ZERO,
             first_partitions: None,
+            interruption: None,
         });
         Record::Offset { group: "g".into(), topic: "t".into(), partition, value }
     }

@@ -15,6 +15,7 @@ mod flow;
 mod heartbeat;
 mod idle;
 mod image;
+mod interruption;
 mod join;
 mod kind;
 mod leave;

@@ -1,16 +1,18 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetFetch: checks who may commit, and returns the committed offsets.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
-use super::added_partitions::{added, first_partitions};
+use super::added_partitions::{added, first_partitions, is_deletion};
+use super::interruption::{handed_on, resumption};
 use super::state::ClassicState;
 use super::write::PendingWrite;
 use super::{ClassicGroup, Context, Group, Image, Slot, TEXT_BYTES_MAX, Token};
 use crate::group::record::{OffsetValue, Record};
-use crate::messages::{CommitAnswer, FetchAnswer, FetchedOffset, GroupResponse, OffsetCommit, OffsetFetch, TopicCommit};
+use crate::messages::{CommitAnswer, FetchAnswer, FetchedOffset, GroupResponse, Implied, OffsetCommit, OffsetFetch, TopicCommit};
 
 impl Slot {
     /// Stores offsets of a member of the current generation, or of a consumer without group management.
@@ -53,24 +55,27 @@ impl Slot {
         let known = after_moves.as_ref().or_else(|| self.image.offsets.get(&request.group_id));
         // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
         let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id) && !ctx.cluster.is_kept(value.topic_id);
+        let resumption = |name: &str, stored| ctx.cluster.topic(name).and_then(|(id, count)| Some((Arc::new(resumption(stored, id)?), 0..count)));
         let of_topic = |name: &str, wanted: Vec<i32>| {
             let Some(stored) = known.and_then(|topics| topics.get(name)) else {
                 return wanted.into_iter().map(FetchedOffset::none).collect();
             };
-            let added = added(ctx.cluster, name, stored);
-            let fetch = |partition| match stored.get(&partition).filter(|value| is_valid(value)) {
-                Some(value) => fetched(partition, value),
-                None if added.contains(&partition) => {
-                    FetchedOffset { offset: Offset::ZERO, is_start: true, ..FetchedOffset::none(partition) }
-                }
-                None => FetchedOffset::none(partition),
+            let (added, resumed) = (added(ctx.cluster, name, stored), resumption(name, stored));
+            let implied = |partition, place| FetchedOffset { offset: Offset::ZERO, implied: Some(place), ..FetchedOffset::none(partition) };
+            let fetch = |partition| match (stored.get(&partition).filter(|value| is_valid(value)), &resumed) {
+                (Some(value), _) => fetched(partition, value),
+                (None, _) if added.contains(&partition) => implied(partition, Implied::Start),
+                (None, Some((place, all))) if all.contains(&partition) => implied(partition, Implied::Resumed(Arc::clone(place))),
+                (None, _) => FetchedOffset::none(partition),
             };
             Vec::from_iter(wanted.into_iter().map(fetch))
         };
         let all = || {
             let named = known.into_iter().flatten().map(|(name, stored)| {
                 let valid = stored.iter().filter(|(_, value)| is_valid(value)).map(|(partition, _)| *partition);
-                (name.clone(), Vec::from_iter(BTreeSet::from_iter(valid.chain(added(ctx.cluster, name, stored)))))
+                let implied = resumption(name, stored).map_or_else(|| added(ctx.cluster, name, stored), |(_, all)| all);
+                let is_listed = |partition: &i32| stored.get(partition).is_none_or(|value| !is_deletion(*partition, value));
+                (name.clone(), Vec::from_iter(BTreeSet::from_iter(valid.chain(implied).filter(is_listed))))
             });
             named.filter(|(_, partitions)| !partitions.is_empty()).collect()
         };
@@ -116,6 +121,8 @@ fn commit_records(ctx: &Context<'_>, image: &Image, request: OffsetCommit) -> (V
         let is_deleted = || ctx.cluster.is_gone(topic_id) || ctx.cluster.is_kept(topic_id);
         let is_outdated = ctx.cluster.name(topic_id).map_or_else(is_deleted, |name| name != topic);
         let first_partitions = first_partitions(ctx.cluster, (&topic, topic_id), image.offsets.get(&request.group_id));
+        let stored = image.offsets.get(&request.group_id).and_then(|topics| topics.get(&topic));
+        let resumed = stored.and_then(|stored| Some((stored, resumption(stored, topic_id)?.since_ms)));
         for commit in partitions {
             if is_outdated {
                 outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));
@@ -137,6 +144,7 @@ fn commit_records(ctx: &Context<'_>, image: &Image, request: OffsetCommit) -> (V
                 leader_epoch: if has_expiry { LeaderEpoch::NONE } else { commit.leader_epoch },
                 topic_id,
                 first_partitions,
+                interruption: resumed.map(|(stored, since_ms)| handed_on(stored, topic_id, commit.partition, since_ms)),
                 metadata,
                 commit_timestamp_ms,
                 expire_timestamp_ms,

@@ -8,7 +8,8 @@
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
 //! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1, and a
-//! count of partitions (i32) after that id or under tag 10,000 of v4. The records of the other kinds of groups are in `roster`.
+//! count of partitions (i32) after that id or under tag 10,000 of v4. An [`Interruption`] (two i64) follows that count, or has
+//! tag 10,001. The records of the other kinds of groups are in `roster`.
 //! Other key versions are skipped.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
@@ -71,6 +72,28 @@ pub struct OffsetValue {
     pub topic_id: TopicId,
     /// How many partitions that topic had at the group's first offset in it; see `added_partitions.rs`. Stored only with a topic id.
     pub first_partitions: Option<i32>,
+    /// Set if the topic was deleted or brought back while the group read it. Stored only with a topic id.
+    pub interruption: Option<Interruption>,
+}
+
+/// Where a group was when its members lost their positions with a topic; see `interruption.rs`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Interruption {
+    /// Since when its members had their partitions, wall clock milliseconds.
+    pub since_ms: i64,
+    /// If this partition has its first record since then at this offset or later, the group was reading older ones. -1 tells nothing.
+    pub backlog_from: Offset,
+}
+
+impl Interruption {
+    fn to_bytes(self) -> Vec<u8> {
+        [self.since_ms.to_be_bytes(), self.backlog_from.get().to_be_bytes()].concat()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Option<Interruption> {
+        let (since, offset) = bytes.split_first_chunk()?;
+        Some(Interruption { since_ms: i64::from_be_bytes(*since), backlog_from: Offset::new(i64::from_be_bytes(offset.try_into().ok()?)) })
+    }
 }
 
 /// The state of a classic group between rebalances.
@@ -151,6 +174,7 @@ const GROUP_VALUE_VERSION: i16 = 3;
 const TOPIC_ID_TAG: u32 = 0;
 /// Far from the tags that Kafka will give next. Its tools and earlier releases skip it.
 const FIRST_PARTITIONS_TAG: u32 = 10_000;
+const INTERRUPTION_TAG: u32 = 10_001;
 const NEWEST_VALUE_VERSION: i16 = 4;
 const FIRST_FLEXIBLE_VALUE_VERSION: i16 = 4;
 /// Smallest encoding of a member: two empty strings and a session timeout, two empty blobs, one member id (flexible form).
@@ -224,6 +248,7 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
         if value.topic_id != TopicId::ZERO {
             out.put(&value.topic_id.0);
             out.extend(value.first_partitions.into_iter().flat_map(i32::to_be_bytes));
+            out.extend(value.first_partitions.and(value.interruption).into_iter().flat_map(Interruption::to_bytes));
         }
     } else if value.topic_id != TopicId::ZERO {
         out.i16(OFFSET_VALUE_VERSION_WITH_TOPIC_ID);
@@ -231,7 +256,7 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
         out.i32(value.leader_epoch.get());
         put_compact_text(&mut out, &value.metadata)?;
         out.i64(value.commit_timestamp_ms);
-        out.unsigned_varint(1 + u32::from(value.first_partitions.is_some()));
+        out.unsigned_varint(1 + u32::from(value.first_partitions.is_some()) + u32::from(value.interruption.is_some()));
         out.unsigned_varint(TOPIC_ID_TAG);
         out.unsigned_varint(value.topic_id.0.len() as u32);
         out.put(&value.topic_id.0);
@@ -239,6 +264,11 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
             out.unsigned_varint(FIRST_PARTITIONS_TAG);
             out.unsigned_varint(size_of::<i32>() as u32);
             out.i32(count);
+        }
+        if let Some(bytes) = value.interruption.map(Interruption::to_bytes) {
+            out.unsigned_varint(INTERRUPTION_TAG);
+            out.unsigned_varint(bytes.len() as u32);
+            out.put(&bytes);
         }
     } else {
         out.i16(OFFSET_VALUE_VERSION);
@@ -260,14 +290,16 @@ fn decode_offset(bytes: &[u8]) -> Result<OffsetValue, RecordError> {
     let commit_timestamp_ms = cursor.i64()?;
     let expire_timestamp_ms = if version == 1 { cursor.i64()? } else { -1 };
     let mut topic_id = cursor.rest().first_chunk().filter(|_| version == 1).map_or(TopicId::ZERO, |id| TopicId(*id));
-    let count = |bytes: &[u8]| bytes.try_into().ok().map(i32::from_be_bytes);
-    let mut first_partitions = cursor.rest().get(size_of::<TopicId>()..).filter(|_| version == 1).and_then(count);
+    let count = |bytes: &[u8]| bytes.first_chunk().copied().map(i32::from_be_bytes);
+    let after_id = cursor.rest().get(size_of::<TopicId>()..).filter(|_| version == 1).unwrap_or_default();
+    let (mut first_partitions, mut interruption) = (count(after_id), after_id.get(size_of::<i32>()..).and_then(Interruption::from_bytes));
     form.tags(cursor, |tag, bytes| match tag {
         TOPIC_ID_TAG => topic_id = bytes.try_into().map_or(topic_id, TopicId),
         FIRST_PARTITIONS_TAG => first_partitions = count(bytes),
+        INTERRUPTION_TAG => interruption = Interruption::from_bytes(bytes),
         _ => {}
     })?;
-    Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id, first_partitions })
+    Ok(OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id, first_partitions, interruption })
 }
 
 fn encode_group(value: &GroupValue) -> Result<Vec<u8>, RecordError> {

@@ -34,10 +34,8 @@ impl Slot {
     /// The offset as it belongs under the present name of its topic, with that name.
     fn moved<'a>(&self, cluster: &'a Cluster, group: &str, stored_as: &str, value: &OffsetValue) -> Option<(&'a str, OffsetValue)> {
         let (name, topic_id) = cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms)?;
-        // A running member loses its position with the topic. Where it has committed nothing, `latest` would skip all that comes before it
-        // has the partition again, so such a partition counts as an added one.
-        let first_partitions = if self.has_subscriber(group, former_name(name)) { Some(0) } else { value.first_partitions };
-        Some((name, OffsetValue { topic_id, first_partitions, ..value.clone() }))
+        let interruption = value.interruption.or_else(|| self.has_subscriber(group, former_name(name)).then(|| self.interruption(group, value)));
+        Some((name, OffsetValue { topic_id, interruption, ..value.clone() }))
     }
 
     /// Moves the offsets of all groups, and looks again later if there were any.

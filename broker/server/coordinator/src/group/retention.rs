@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use coreline_wire::error_code::ErrorCode;
 
-use super::added_partitions::added;
+use super::added_partitions::{added, is_deletion};
 use super::admin::{append_in_parts, tombstone};
 use super::state::ClassicState;
 use super::write::{PendingWrite, Removal};
@@ -65,7 +65,9 @@ impl Slot {
                 let is_read = group.reads(&self.image, id, topic);
                 // The place in an added partition is its first record, and would go with the last offset in the topic.
                 let has_unread = !is_read && added(ctx.cluster, topic, partitions).any(|partition| !partitions.contains_key(&partition));
-                for (partition, value) in partitions {
+                let (deletions, offsets): (Vec<_>, Vec<_>) = partitions.iter().partition(|(partition, value)| is_deletion(**partition, value));
+                let expired_before = expired.len();
+                for &(partition, value) in &offsets {
                     let key = (topic.as_str(), *partition);
                     let is_due = !is_read && group.is_overdue(value, ctx.now.passed_ms(), retention.ms);
                     let may_stay = retention.keeps_idle && value.expire_timestamp_ms < 0 && !evicted.contains(id);
@@ -76,6 +78,9 @@ impl Slot {
                     } else {
                         all = false;
                     }
+                }
+                if expired.len() - expired_before == offsets.len() {
+                    expired.extend(deletions.into_iter().map(|(partition, _)| (topic.as_str(), *partition)));
                 }
             }
             // No member can subscribe to a deleted topic, so that says nothing about its offsets.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, Offset};
+use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,8 @@ use crate::coordinator::share::record::{Key, Value};
 use crate::coordinator::share::state::{Response, Step};
 use crate::metadata::feature;
 use crate::metadata::image::SHARE_STATE_TOPIC;
-use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart};
+use crate::partition::messages::{Acks, Appender, EpochQuery, OffsetQuery, PartitionReply, PartitionRequest, ProducePart};
+use crate::peer::hello::Hello;
 use crate::runtime::clock;
 use crate::shard::{Shard, ShardReply};
 use crate::spare::List;
@@ -34,12 +35,21 @@ pub struct Call {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Errand {
+pub(in crate::shard) enum Errand {
     /// For the share coordinator.
     State(Key, Step),
     Bounds,
     /// A batch of dead letters.
     Append(Vec<u8>),
+    /// For consumer groups: the bounds of what lies before the first record since this time, and before the topic's return.
+    Before(i64),
+}
+
+impl Call {
+    /// Whether that node can read it.
+    pub fn suits(&self, node: &Hello) -> bool {
+        !matches!(self.errand, Errand::Before(_)) || node.has_forecasts()
+    }
 }
 
 /// The reply to a [`Call`] that has succeeded.
@@ -91,7 +101,7 @@ pub async fn create_topic(shard: &Shard) -> ErrorCode {
 }
 
 /// One attempt at a call. After `LEADER_NOT_AVAILABLE` its outcome is unknown.
-pub(super) async fn call(shard: &Rc<Shard>, partition: TopicPartition, errand: Errand) -> Reply {
+pub(in crate::shard) async fn call(shard: &Rc<Shard>, partition: TopicPartition, errand: Errand) -> Reply {
     let leader = shard.image().partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.leader;
     if leader == shard.node_id() {
         return carry_out(shard, Call { partition, errand }).await;
@@ -111,7 +121,30 @@ pub async fn carry_out(shard: &Rc<Shard>, call: Call) -> Reply {
         Errand::State(key, step) => shard.share.driver.call((key, step)).await.map(Done::State),
         Errand::Bounds => shard.partitions.led(partition)?.bounds(false).map(|bounds| Done::Bounds(bounds.start, bounds.end)),
         Errand::Append(batch) => Box::pin(append(shard, ProducePart { partition, records: batch.into() })).await,
+        Errand::Before(since_ms) => Box::pin(before(shard, partition, since_ms)).await,
     }
+}
+
+/// The leader epoch rises at a return, so the end of the one before it is the end at the deletion.
+async fn before(shard: &Shard, partition: TopicPartition, since_ms: i64) -> Reply {
+    let serve = async |request| Rc::clone(&shard.partitions).serve(request).await;
+    let (bounds, current_leader_epoch) = (shard.partitions.led(partition)?.bounds(false)?, LeaderEpoch::NONE);
+    let query = OffsetQuery { partition, timestamp: since_ms.max(0), current_leader_epoch, committed_only: false };
+    let mut ends = match serve(PartitionRequest::ListOffsets(List::of(query))).await {
+        ShardReply::Partition(PartitionReply::Offsets(found)) => Vec::from_iter(found.iter().map(|found| (found.error, found.offset))),
+        _ => return Err(ErrorCode::UnknownServerError),
+    };
+    if let Some((returned, _)) = shard.image().past(partition.topic).and_then(|past| past.returned) {
+        let query = EpochQuery { partition, leader_epoch: LeaderEpoch::new(returned.get() - 1), current_leader_epoch };
+        let ShardReply::Partition(PartitionReply::Epochs(found)) = serve(PartitionRequest::EpochEnd(List::of(query))).await else {
+            return Err(ErrorCode::UnknownServerError);
+        };
+        ends.extend(found.iter().map(|found| (found.error, found.end_offset.max(bounds.start))));
+    }
+    if let Some((error, _)) = ends.iter().find(|(error, _)| !error.is_ok()) {
+        return Err(*error);
+    }
+    Ok(Done::Bounds(bounds.start, ends.iter().map(|(_, end)| *end).filter(|end| *end >= Offset::ZERO).min().unwrap_or(bounds.end)))
 }
 
 async fn append(shard: &Shard, part: ProducePart) -> Reply {
@@ -133,7 +166,7 @@ async fn append(shard: &Shard, part: ProducePart) -> Reply {
 
 /// The pauses between the attempts at one call: from 4 ms to 128 ms, and a second once the failure lasts.
 #[derive(Default)]
-pub(super) struct Backoff {
+pub(in crate::shard) struct Backoff {
     attempts: u32,
 }
 
@@ -142,7 +175,7 @@ impl Backoff {
     const LASTING: u32 = 80;
 
     /// Returns true once, when the failure has lasted long enough to be logged.
-    pub(super) async fn wait(&mut self) -> bool {
+    pub(in crate::shard) async fn wait(&mut self) -> bool {
         self.attempts = self.attempts.saturating_add(1);
         clock::sleep(Duration::from_millis(if self.attempts > Self::LASTING { 1_000 } else { 2 << self.attempts.min(6) })).await;
         self.attempts == Self::LASTING
