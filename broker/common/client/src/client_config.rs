@@ -137,7 +137,7 @@ struct Given {
 
 /// Settings of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientConfig(BTreeMap<Key, Given>, SecurityProperties);
+pub struct ClientConfig(BTreeMap<Key, Given>, SecurityProperties, Vec<String>);
 
 impl ClientConfig {
     /// Reads the file, then the options, which override it. Also returns a warning about unknown names in the file.
@@ -177,7 +177,13 @@ impl ClientConfig {
         for property in all {
             let place = format!("{path}:{}: {}", property.line, property.key);
             match resolve(providers, &property.key, &property.value, &place) {
-                Ok(value) => unknown.extend(self.set(&property.key, &value, place).err()),
+                Ok(value) => {
+                    let Err(why) = self.set(&property.key, &value, place.clone()) else { continue };
+                    let name = property.key.to_ascii_lowercase().replace(['-', '_'], ".");
+                    let names_brokers = name.ends_with("bootstrap.servers") || nearest(&name, known()) == Some("bootstrap.servers");
+                    self.2.extend(names_brokers.then_some(place));
+                    unknown.push(why);
+                }
                 Err(why) => unresolved.push(why),
             }
         }
@@ -191,7 +197,10 @@ impl ClientConfig {
         // librdkafka uses this prefix for topic settings.
         let bare = name.strip_prefix("topic.").filter(|bare| known().any(|k| k == *bare)).unwrap_or(name).to_ascii_lowercase();
         if let Some((_, key)) = USED.iter().find(|(used, _)| *used == bare) {
-            self.0.insert(*key, Given { place, value: value.to_string(), is_option: false });
+            // librdkafka's topics take the producer's codec with that word.
+            if *key != Key::Codec || !value.eq_ignore_ascii_case("inherit") {
+                self.0.insert(*key, Given { place, value: value.to_string(), is_option: false });
+            }
             return Ok(());
         }
         if SecurityProperties::takes(&bare) {
@@ -210,6 +219,11 @@ impl ClientConfig {
         &self.1
     }
 
+    /// The places of unknown settings that name brokers, such as those of MirrorMaker's clusters. The file is not meant for the default.
+    pub fn other_brokers(&self) -> &[String] {
+        &self.2
+    }
+
     /// The value of a setting, if it is set.
     pub fn text(&self, key: Key) -> Option<&str> {
         self.0.get(&key).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
@@ -226,14 +240,33 @@ impl ClientConfig {
         parse(&given.value).map(Some).ok_or_else(|| BadSetting(format!("{}={} is not {wanted}", given.place, given.value)))
     }
 
-    /// Milliseconds.
+    /// Milliseconds. librdkafka takes fractions.
     pub fn millis(&self, key: Key) -> Result<Option<Duration>, BadSetting> {
-        self.value(key, "a number of milliseconds", |text| text.parse().ok().map(Duration::from_millis))
+        self.value(key, "a number of milliseconds", |text| match text.parse() {
+            Ok(ms) => Some(Duration::from_millis(ms)),
+            Err(_) => Duration::try_from_secs_f64(text.parse::<f64>().ok()? / 1e3).ok(),
+        })
     }
 
-    /// `true` or `false`.
+    /// A time that must be above zero.
+    pub fn timeout(&self, key: Key) -> Result<Option<Duration>, BadSetting> {
+        match (self.millis(key)?, self.0.get(&key)) {
+            // To librdkafka that means no limit. A command keeps its own.
+            (Some(Duration::ZERO), Some(given)) if key == Key::OperationTimeout && !given.is_option => Ok(None),
+            (Some(time), Some(given)) if time < Duration::from_millis(1) => {
+                Err(BadSetting(format!("{}={}: the timeout must be greater than zero", given.place, given.value)))
+            }
+            (time, _) => Ok(time),
+        }
+    }
+
+    /// `true` or `false`, also as librdkafka abbreviates them.
     pub fn flag(&self, key: Key) -> Result<Option<bool>, BadSetting> {
-        self.value(key, "true or false", |text| text.to_ascii_lowercase().parse().ok())
+        self.value(key, "true or false", |text| match &*text.to_ascii_lowercase() {
+            "true" | "t" | "1" => Some(true),
+            "false" | "f" | "0" => Some(false),
+            _ => None,
+        })
     }
 }
 
@@ -295,5 +328,20 @@ mod tests {
         let (config, _) = read("security.protocol=SASL_SSL\n", &["security.protocol=plaintext", "linger.ms=soon"]).expect("read");
         assert_eq!(config.security().get(PROTOCOL), Some("plaintext"));
         assert_eq!(config.millis(Key::Linger), Err(BadSetting("-X linger.ms=soon is not a number of milliseconds".into())));
+    }
+
+    #[test]
+    fn values_are_read_as_librdkafka_reads_them() {
+        let text = "linger.ms=0.5\nmessage.timeout.ms=0\ncompression.type=lz4\ntopic.compression.codec=inherit\nenable.idempotence=1\n";
+        let (config, _) = read(text, &["request.timeout.ms=0"]).expect("read");
+        assert_eq!((config.millis(Key::Linger), config.timeout(Key::OperationTimeout)), (Ok(Some(Duration::from_micros(500))), Ok(None)));
+        assert_eq!((config.text(Key::Codec), config.flag(Key::Idempotence)), (Some("lz4"), Ok(Some(true))));
+        assert!(config.timeout(Key::RequestTimeout).is_err_and(|why| why.0.starts_with("-X request.timeout.ms=0: ")));
+    }
+
+    #[test]
+    fn brokers_under_another_name_are_noticed() {
+        let (config, _) = read("clusters=a\na.bootstrap.servers=a:1\nspring.kafka.bootstrap-servers=b\nboostrap.servers=c\n", &[]).expect("read");
+        assert_eq!((config.text(Key::Brokers), config.other_brokers().len()), (None, 3));
     }
 }

@@ -20,7 +20,9 @@ pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
         return Err(r#"not a record; write an object such as {"key":"a","value":"b"}, without comments"#.into());
     }
     let given = Fields::of(checked(text)?, RECORD_FIELDS)?;
-    if given.get("value").is_none() && given.set("value_base64").is_none() {
+    // rpk prints no value for a tombstone.
+    let is_printed = ["topic", "partition", "offset", "timestamp"].iter().all(|name| given.set(name).is_some());
+    if given.get("value").is_none() && given.set("value_base64").is_none() && !is_printed {
         return Err("\"value\" is missing; use \"value\": null for a record that deletes its key".into());
     }
     let headers = given.set("headers").map(headers).transpose()?.unwrap_or_default();
@@ -32,7 +34,8 @@ pub(crate) fn read(text: &[u8], now_ms: i64) -> Result<Described, String> {
     let time = time(&given, now_ms)?;
     let offset = given.set("offset").filter(|_| topic_id.is_some()).and_then(|offset| offset.text().parse().ok()).filter(|at| *at >= 0);
     let (partition, writer) = (partition.transpose()?, given.set("writer").and_then(|writer| Writer::parse(&writer.string()?)));
-    Ok(Described { record, topic, topic_id, partition, offset, writer, timestamp: time.ms, time_note: time.note, place: 0 })
+    let were_encoded = ["key_schema_id", "value_schema_id"].map(|name| given.set(name).is_some_and(|id| id.text() != "-1"));
+    Ok(Described { record, topic, topic_id, partition, offset, writer, timestamp: time.ms, time_note: time.note, were_encoded, place: 0 })
 }
 
 #[derive(Default)]
@@ -181,7 +184,7 @@ fn wrong(json: Raw<'_>, what: &str, forms: &str) -> String {
     format!("{what} is {kind}; use {forms}")
 }
 
-/// Our name first, then those of other tools. The last three are set by the broker.
+/// Our name first, then those of other tools.
 const RECORD_FIELDS: &[&[&str]] = &[
     &["key"],
     &["value", "payload"],
@@ -203,6 +206,8 @@ const RECORD_FIELDS: &[&[&str]] = &[
     &["value_decoded"],
     &["value_schema"],
     &["value_error"],
+    &["key_schema_id"],
+    &["value_schema_id"],
 ];
 const HEADER_FIELDS: &[&[&str]] = &[&["name", "key"], &["value"], &["value_base64"]];
 
@@ -288,5 +293,17 @@ mod tests {
             let why = record(&format!(r#""value":"v",{fields}"#)).unwrap_err();
             assert!(why.contains(words), "{fields}: {why}");
         }
+    }
+
+    #[test]
+    fn only_a_record_that_a_tool_has_printed_may_lack_its_value() {
+        let printed = record(r#""topic":"t","key":"k","timestamp":1763805600000,"partition":0,"offset":7"#).unwrap();
+        assert_eq!((printed.record.key.as_deref(), printed.record.value), (Some(&b"k"[..]), None));
+        assert!(record(r#""topic":"t","key":"k""#).unwrap_err().contains("\"value\" is missing"));
+    }
+
+    #[test]
+    fn kcat_names_the_schema_of_what_it_has_decoded() {
+        assert_eq!(record(r#""key_schema_id":-1,"value_schema_id":7,"payload":{"a":1}"#).unwrap().were_encoded, [false, true]);
     }
 }

@@ -209,7 +209,12 @@ impl Remote {
         let of_profile = profile.as_ref().map(|p| p.brokers.clone());
         let of_profile_named = of_profile.clone().filter(|_| self.profile.is_some());
         let of_config = config.text(Key::Brokers).map(str::to_string);
-        let brokers = self.brokers.clone().or(of_config).or(of_profile_named).or_else(|| environment.brokers.clone());
+        let chosen = self.brokers.clone().or(of_config).or(of_profile_named);
+        if let (None, None, [_, ..]) = (&chosen, &self.local, config.other_brokers()) {
+            let places = config.other_brokers().join("; ");
+            return Err(Failure::Usage(format!("the file names brokers only under another name ({places}); add bootstrap.servers, or -b")));
+        }
+        let brokers = chosen.or_else(|| environment.brokers.clone());
         // The current profile's keys and passwords are not for another cluster.
         let properties = profile.as_ref().filter(|_| brokers.is_none() || named.is_some()).map(Profile::security).transpose()?;
         let written = brokers.or(of_profile).unwrap_or_else(|| "localhost:9092".into());
@@ -220,16 +225,16 @@ impl Remote {
                 (brokers, self.security(properties.unwrap_or_default(), config, &written).map_err(Failure::Usage)?)
             }
         };
-        let given = match (&self.timeout, config.millis(Key::OperationTimeout)?) {
+        let given = match (&self.timeout, config.timeout(Key::OperationTimeout)?) {
             (None, Some(timeout)) => Some(timeout),
             (own, _) => {
                 own.clone().or(profile.and_then(|p| p.timeout)).as_deref().map(parse_duration).transpose().map_err(Failure::Usage)?
             }
         };
-        let answer = config.millis(Key::RequestTimeout)?;
+        let answer = config.timeout(Key::RequestTimeout)?;
         // A longer timeout for one response also extends the default timeout of the operation.
         let timeout = given.unwrap_or(TIMEOUT.max(answer.unwrap_or_default()));
-        if timeout < Duration::from_millis(1) || answer.is_some_and(|answer| answer.is_zero()) {
+        if timeout < Duration::from_millis(1) {
             return Err(Failure::Usage("the timeout must be greater than zero".into()));
         }
         let client_id = config.text(Key::ClientId).unwrap_or("coreline").to_string();

@@ -14,7 +14,7 @@ use super::deleted_topics::look_again_soon;
 use super::write::{PendingWrite, Removal};
 use super::{Context, Slot};
 use crate::cluster::Cluster;
-use crate::group::record::{OffsetValue, Record};
+use crate::group::record::{Interruption, OffsetValue, Record};
 
 /// The offsets of one group in one topic.
 pub(super) type Stored = BTreeMap<i32, OffsetValue>;
@@ -52,7 +52,8 @@ pub(super) fn deletions(ctx: &Context<'_>, (group, topic): (&str, &str), stored:
     let staying = stored.iter().filter(|(partition, value)| !deleted.contains(partition) && is_place_in(value, id)).map(|(_, value)| value);
     let Some(model) = staying.max_by_key(|value| (value.interruption.is_some(), value.first_partitions.is_some())) else { return Vec::new() };
     let (offset, leader_epoch, commit_timestamp_ms) = (Offset::NONE, LeaderEpoch::NONE, ctx.now.wall_ms);
-    let none = OffsetValue { offset, leader_epoch, metadata: String::new(), commit_timestamp_ms, ..model.clone() };
+    let interruption = model.interruption.map(|one| Interruption { backlog_from: Offset::NONE, ..one });
+    let none = OffsetValue { offset, leader_epoch, metadata: String::new(), commit_timestamp_ms, interruption, ..model.clone() };
     let record = |partition: &i32| Record::Offset { group: group.to_owned(), topic: topic.to_owned(), partition: *partition, value: Some(none.clone()) };
     deleted.iter().filter(|partition| (0..count).contains(*partition) && is_deletion(**partition, &none)).map(record).collect()
 }

@@ -17,6 +17,7 @@ use crate::client::records::{Fetched, Want};
 use crate::client_config::{ClientConfig, Key};
 use crate::decode::{Part, Readings, Waiting};
 use crate::failure::Failure;
+use crate::moment::{parse_duration, show_time};
 use crate::out::Out;
 use crate::pattern::Pattern;
 use crate::range::{Point, Range, parse_range};
@@ -161,13 +162,12 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         let how = "`coreline group reset GROUP --share` or `coreline config set group GROUP share.isolation.level=...`";
         return Err(Failure::Usage(format!("offsets and isolation belong to the whole share group; use {how}")));
     }
-    let start = |text: &str| match text {
-        "earliest" | "smallest" | "beginning" => Some("earliest"),
-        "latest" | "largest" | "end" => Some("latest"),
-        _ => None,
+    let start = match &args.offset {
+        Some(offset) => Some(offset.clone()),
+        None if args.from_beginning => None,
+        None => config.value(Key::Start, "earliest, latest, none or by_duration:PT1H", |text| start_of(text, now_ms()))?,
     };
-    let start = if args.from_beginning { None } else { config.value(Key::Start, "earliest or latest", start)? };
-    let range = parse_range(args.offset.as_deref().or(start).unwrap_or("earliest"), now_ms()).map_err(Failure::Usage)?;
+    let range = parse_range(start.as_deref().unwrap_or("earliest"), now_ms()).map_err(Failure::Usage)?;
     let group_range = range.to.is_none() && matches!(range.from, Point::Earliest | Point::Latest);
     if args.group.is_some() && !group_range {
         return Err(Failure::Usage(
@@ -235,6 +235,19 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
         return Err(session.interrupted(format!("interrupted after {records}")));
     }
     Ok(())
+}
+
+/// The value of `--offset` for one of `auto.offset.reset`.
+fn start_of(text: &str, now_ms: i64) -> Option<String> {
+    Some(match &*text.to_ascii_lowercase() {
+        "latest" | "largest" | "end" => "latest".to_owned(),
+        // An application wants an error instead of skipped records. The default of this command skips none either.
+        "earliest" | "smallest" | "beginning" | "none" | "error" => "earliest".to_owned(),
+        text => {
+            let ago = parse_duration(&text.strip_prefix("by_duration:")?.to_ascii_uppercase()).ok()?;
+            format!("@{}", show_time(now_ms.saturating_sub(i64::try_from(ago.as_millis()).ok()?).max(0)))
+        }
+    })
 }
 
 fn isolation(args: &ConsumeArgs, config: &ClientConfig) -> Result<Isolation, Failure> {

@@ -159,7 +159,11 @@ pub(crate) fn run(args: &Invocation<GroupCommand>) -> Result<(), Failure> {
             let target = match (&reset.to, reset.shift, &reset.from_file) {
                 (Some(to), _, _) => Target::Point(point(to)?),
                 (None, Some(by), _) => Target::Shift(by),
-                (None, None, Some(path)) => Target::Offsets(offsets_of(path, &reset.group)?),
+                (None, None, Some(path)) => {
+                    let (file, mut session) = (offsets_of(path, &reset.group)?, args.remote.open()?);
+                    let target = Target::Offsets(file.checked(&mut session.cluster)?);
+                    return reset::run(&mut session, reset, &target);
+                }
                 (None, None, None) => return Err(Failure::Usage("no new offset given; use --to, --shift or --from-file".into())),
             };
             reset::run(&mut args.remote.open()?, reset, &target)
@@ -168,7 +172,7 @@ pub(crate) fn run(args: &Invocation<GroupCommand>) -> Result<(), Failure> {
 }
 
 /// Reads an offsets file, or standard input.
-pub(crate) fn offsets_of(path: &Path, group: &str) -> Result<BTreeMap<Partition, i64>, Failure> {
+pub(crate) fn offsets_of(path: &Path, group: &str) -> Result<file::Offsets, Failure> {
     if let Some(given) = crate::hosted::input() {
         let text = text_file::decode(&given).map_err(|error| error.to_string());
         return text.and_then(|text| file::read(&text, group)).map_err(Failure::Usage);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use coreline_reports::group::partitions::Partitions;
 use serde::Serialize;
 
-use crate::client::Partition;
 use crate::client::offsets::Committed;
+use crate::client::{ClientError, Partition};
 use crate::cluster::state::selection;
 use crate::failure::Failure;
 use crate::group::ResetArgs;
@@ -128,6 +128,7 @@ fn chosen(
         return match wanted.iter().find(|p| !known.is_led(p)) {
             None => Ok(wanted),
             Some(p) if known.exists(p) => Err(Failure::Failed(format!("topic '{}' partition {} has no leader", p.0, p.1))),
+            Some((topic, _)) if known.of_topic(topic).next().is_none() => Err(ClientError::NoTopic { topic: topic.clone() }.into()),
             Some((topic, partition)) => Err(Failure::Failed(format!("topic '{topic}' has no partition {partition}"))),
         };
     }

@@ -1,5 +1,6 @@
 //! `coreline offsets`: first and last offsets of topics, and committed offsets of groups.
 
+mod columns;
 pub(crate) mod file;
 
 use std::collections::BTreeMap;

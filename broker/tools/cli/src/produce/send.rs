@@ -104,7 +104,7 @@ pub(crate) struct Sender {
     /// From the first lost record on.
     receipts: Option<Receipts>,
     /// Each is printed once.
-    time_notes: BTreeSet<&'static str>,
+    notes_given: BTreeSet<&'static str>,
     collected: usize,
     /// Records that the producer has had to send.
     handed: u64,
@@ -146,7 +146,7 @@ impl Sender {
             expiries: BTreeMap::new(),
             homes: Homes::default(),
             receipts: None,
-            time_notes: BTreeSet::new(),
+            notes_given: BTreeSet::new(),
             collected: 0,
             handed: 0,
             ends: VecDeque::new(),
@@ -193,7 +193,7 @@ impl Sender {
     }
 
     fn add(&mut self, session: &mut Session, described: Described, encoded: Encoded) -> Result<(), Failure> {
-        let Described { mut record, mut topic, topic_id, partition, offset, writer, timestamp, time_note, place } = described;
+        let Described { mut record, mut topic, topic_id, partition, offset, writer, timestamp, time_note, were_encoded, place } = described;
         let is_lost = topic_id.is_some() && self.target.topic.is_none();
         let mut ticket = None;
         if let Some(id) = topic_id.filter(|_| is_lost) {
@@ -211,6 +211,10 @@ impl Sender {
         let is_empty_line =
             self.unit == Some("line") && record.key.is_none() && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty());
         record.key = record.key.or_else(|| self.base.key.clone());
+        let warning = "it was decoded by a schema, and is sent as the text that it is now; --schema and --key-schema encode it again";
+        if were_encoded.iter().zip(&encoded).any(|(was, is)| *was && is.is_none()) && self.notes_given.insert(warning) {
+            note!("{} {place} of the input: {warning}", self.unit.unwrap_or("record"));
+        }
         for ((part, bytes), encoded) in Part::ALL.into_iter().zip([&mut record.key, &mut record.value]).zip(encoded) {
             let Some(encoded) = encoded else { continue };
             match encoded {
@@ -229,7 +233,7 @@ impl Sender {
         let (target, own) = (&self.target, !self.target.whole);
         let time = if own { timestamp.or(self.base.timestamp) } else { self.base.timestamp.or(timestamp) };
         record.timestamp = time.filter(|_| !self.base.now).unwrap_or_else(now_ms);
-        if let Some(note) = time_note.filter(|note| timestamp == Some(record.timestamp) && self.time_notes.insert(note)) {
+        if let Some(note) = time_note.filter(|note| timestamp == Some(record.timestamp) && self.notes_given.insert(note)) {
             note!("{} {place} of the input: {note}", self.unit.unwrap_or("record"));
         }
         let is_same_topic = topic.is_some() && (target.topic.is_none() || topic == target.topic);

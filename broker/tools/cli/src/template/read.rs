@@ -32,6 +32,8 @@ pub(crate) struct Described {
     pub(crate) timestamp: Option<i64>,
     /// What the user should know if that timestamp is used.
     pub(crate) time_note: Option<&'static str>,
+    /// The input names a schema for the key, and for the value.
+    pub(crate) were_encoded: [bool; 2],
     /// The line or the number of the record in the input, from 1.
     pub(crate) place: u64,
 }
@@ -53,13 +55,16 @@ pub(crate) struct Rules {
     pub(crate) now_ms: i64,
 }
 
+/// A longer line of spaces is read as a record.
+const BLANKS_MAX: usize = 4096;
+
 /// How to treat a line without the delimiter between key and value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Keys {
     /// Not applicable: the format is not `-K`.
     #[default]
     ByFormat,
-    /// As an error; an empty line is ignored.
+    /// As an error; a blank line is ignored.
     Wanted,
     /// As a value without a key.
     Optional,
@@ -157,9 +162,27 @@ impl<R: Read> Reader<R> {
         }
     }
 
+    /// The length of the next line with its end, if it has only white space that is no part of a delimiter.
+    fn blank_line(&mut self) -> Result<Option<usize>, String> {
+        let Form::Pieces(pieces) = &self.form else { return Ok(None) };
+        let is_blank = |byte: u8| {
+            let delimits = |piece: &Piece| matches!(piece, Piece::Literal(text) if text.trim_ascii().is_empty() && text.contains(&byte));
+            byte == b'\r' || matches!(byte, b' ' | b'\t') && !pieces.iter().any(delimits)
+        };
+        for len in 0..BLANKS_MAX {
+            match self.input.fill(len + 1)?.then(|| self.input.unread()[len]) {
+                Some(b'\n') => return Ok(Some(len + 1)),
+                Some(byte) if is_blank(byte) => {}
+                next => return Ok(Some(len).filter(|len| next.is_none() && *len > 0)),
+            }
+        }
+        Ok(None)
+    }
+
     fn next_row(&mut self) -> Result<Option<Described>, String> {
-        while self.rules.keys == Keys::Wanted && (self.input.next_is(b"\n")? || self.input.next_is(b"\r\n")?) {
-            let len = if self.input.unread()[0] == b'\n' { 1 } else { 2 };
+        while self.rules.keys == Keys::Wanted
+            && let Some(len) = self.blank_line()?
+        {
             self.input.take(len);
         }
         if self.form == Form::Json {

@@ -270,7 +270,7 @@ impl Row for TrimRow {
 pub(crate) enum Before {
     /// The same kind of position in all partitions, or in these.
     Point(Point, Option<Vec<i32>>),
-    Offsets(BTreeMap<Partition, i64>),
+    File(crate::offsets::file::Offsets),
 }
 
 /// The setting for which brokers refuse a trim; they do not name it. `None` also if the user may not see the settings.
@@ -292,19 +292,21 @@ fn obstacle(session: &mut Session, topic: &str) -> Option<Failure> {
 /// Deletes records before a position.
 pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Result<(), Failure> {
     let topics = session.cluster.topics(std::slice::from_ref(&args.topic), false)?;
-    let only = match &before {
-        Before::Point(_, only) => only.clone(),
-        Before::Offsets(offsets) => match offsets.keys().find(|(topic, _)| *topic != args.topic) {
-            Some((other, _)) => return Err(Failure::Usage(format!("the file has offsets of another topic, '{other}'"))),
-            None => Some(offsets.keys().map(|(_, index)| *index).collect()),
-        },
+    let (point, only, mut targets) = match before {
+        Before::Point(point, only) => (Some(point), only, BTreeMap::new()),
+        Before::File(file) => {
+            let offsets = file.checked(&mut session.cluster)?;
+            (None, Some(offsets.keys().map(|(_, index)| *index).collect()), offsets)
+        }
     };
+    if let Some((other, _)) = targets.keys().find(|(topic, _)| *topic != args.topic) {
+        return Err(Failure::Usage(format!("the file has offsets of another topic, '{other}'")));
+    }
     let partitions = crate::choose_partitions(&topics, only.as_deref())?;
     let bounds = range::bounds(&mut session.cluster, &partitions, false)?;
-    let mut targets = match before {
-        Before::Point(point, _) => range::resolve(&mut session.cluster, point, &bounds, false)?,
-        Before::Offsets(offsets) => offsets,
-    };
+    if let Some(point) = point {
+        targets = range::resolve(&mut session.cluster, point, &bounds, false)?;
+    }
     // Skip partitions that already begin at or after the position.
     targets.retain(|p, offset| bounds.get(p).is_none_or(|b| *offset > b.start));
     if let Some((p, offset)) = targets.iter().find(|(p, offset)| bounds.get(*p).is_some_and(|b| **offset > b.end)) {

@@ -250,7 +250,7 @@ pub(crate) fn run(args: &Invocation<TopicCommand>) -> Result<(), Failure> {
         TopicCommand::Trim(trim) => {
             let only = trim.partitions.as_deref().map(crate::partition_list).transpose().map_err(Failure::Usage)?;
             let before = match &trim.from_file {
-                Some(path) => Before::Offsets(crate::group::offsets_of(path, "")?),
+                Some(path) => Before::File(crate::group::offsets_of(path, "")?),
                 None => Before::Point(crate::range::point(trim.offset.as_deref().unwrap_or_default())?, only),
             };
             change::trim(&mut args.remote.open()?, trim, before)
