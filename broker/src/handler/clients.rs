@@ -1,9 +1,9 @@
 //! Answers the tagged field of DescribeCluster that asks for this node's clients.
 //!
 //! It needs Describe on the cluster. Topics that the caller may not describe count, but are not named and cannot be asked for.
+//! A caller from whom any topic is hidden sees only its own clients, and those that use a topic which it may describe.
 
 use coreline_dataplane::runtime::compute;
-use coreline_dataplane::runtime::yield_budget::Pace;
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::node::clients;
@@ -24,21 +24,14 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, connection: u64, ques
         return Err((ErrorCode::TopicAuthorizationFailed, "it needs Describe on the topic".to_owned()));
     }
     let _alone = shard.lists_clients.lock().await;
-    let gathered = clients::gather(shard, question.clone()).await;
+    let gathered = clients::gather(shard, question.clone(), Some(gate)).await;
     let add_up = move || {
         let mut answer = gathered.add_up();
         answer.cut(&question);
         answer
     };
     // Not on the pool, which a hung disk can hold up.
-    let (mut answer, mut pace) = (compute::thread_for(connection).await.run(add_up).await, Pace::new());
-    for client in &mut answer.clients {
-        let named = client.topics.len();
-        client.topics.retain(sees);
-        client.has_more_topics |= client.topics.len() < named;
-        client.last_error.iter_mut().for_each(|error| drop(error.topic.take_if(|topic| !sees(topic))));
-        pace.steps(1 + named).await;
-    }
+    let answer = compute::thread_for(connection).await.run(add_up).await;
     let encode = move || serde_json::to_vec(&answer).expect("it has only texts and numbers");
     Ok(compute::thread_for(connection).await.run(encode).await.into())
 }

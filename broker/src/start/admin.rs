@@ -181,7 +181,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
         );
     }
     if scope != Scope::Brief && has_names {
-        text.extend(clients::metrics(shard).await);
+        text.extend(clients::metrics(shard, reader).await);
         coreline_dataplane::telemetry::render::append(&mut text, &shard.telemetry, coreline_dataplane::time::monotonic_us() / 1000, &sees);
     }
     text

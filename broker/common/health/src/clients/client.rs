@@ -1,11 +1,15 @@
 //! `Client`: all connections with one user, client id and host, or a single one of them.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Counts;
 
 /// A row names at most so many topics.
 pub const TOPICS_NAMED: usize = 5;
+/// The user of a connection that needs a login and has not finished one.
+pub const NOT_LOGGED_IN: &str = "(not logged in)";
 /// Errors that are further apart are no series. Stock clients wait at most a second before they try again.
 const ERROR_GAP_MS: i64 = 5_000;
 
@@ -13,7 +17,7 @@ const ERROR_GAP_MS: i64 = 5_000;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Client {
-    /// `ANONYMOUS` without a login.
+    /// `ANONYMOUS` on a listener without logins, or [`NOT_LOGGED_IN`].
     pub user: String,
     /// Empty if it gives none.
     pub client_id: String,
@@ -153,5 +157,11 @@ pub fn add_up(mut rows: Vec<Client>) -> Vec<Client> {
         }
         is_same
     });
+    // librdkafka drops a connection in the middle of its login once another one serves it.
+    let is_known = |row: &&Client| row.user != NOT_LOGGED_IN;
+    if !rows.iter().all(|row| is_known(&row)) {
+        let known = BTreeSet::from_iter(rows.iter().filter(is_known).map(|row| (row.client_id.clone(), row.address.clone())));
+        rows.retain(|row| is_known(&row) || row.total.errors > 0 || !known.contains(&(row.client_id.clone(), row.address.clone())));
+    }
     rows
 }

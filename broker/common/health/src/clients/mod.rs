@@ -18,7 +18,7 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-pub use client::{Client, Connection, LastError, TOPICS_NAMED, add_up};
+pub use client::{Client, Connection, LastError, NOT_LOGGED_IN, TOPICS_NAMED, add_up};
 pub use counts::Counts;
 pub use mistake::{Mistake, MistakeKind};
 pub use series::join_series;
@@ -83,7 +83,7 @@ pub struct Question {
     pub topic: Option<String>,
     /// Only this client id, or with a `*` at its end all that begin so.
     pub client_id: Option<String>,
-    /// Only this user.
+    /// Only this user, also as `User:NAME`.
     pub user: Option<String>,
     /// A row for each open connection instead of each client.
     pub by_connection: bool,
@@ -96,8 +96,9 @@ pub struct Question {
 impl Question {
     /// Whether it asks for a client of these names.
     pub fn has(&self, user: &str, client_id: &str) -> bool {
+        let is_user = |wanted: &str| wanted == user || wanted.split_once(':').is_some_and(|(kind, name)| kind.eq_ignore_ascii_case("user") && name == user);
         let fits = |wanted: &str| wanted.strip_suffix('*').map_or(wanted == client_id, |prefix| client_id.starts_with(prefix));
-        self.user.as_ref().is_none_or(|wanted| wanted == user) && self.client_id.as_deref().is_none_or(fits)
+        self.user.as_deref().is_none_or(is_user) && self.client_id.as_deref().is_none_or(fits)
     }
 }
 
@@ -115,6 +116,8 @@ pub struct NodeClients {
     pub silent_shards: Vec<u16>,
     /// More clients have gone than it keeps.
     pub has_forgotten: bool,
+    /// Topics are hidden from the asker, and so are the clients that use no others.
+    pub hides_clients: bool,
     /// With a topic: the connections and gone clients that use so many topics that the node cannot tell whether it is among them.
     pub undecided: usize,
     /// When it has started, if that is less than [`KEPT_MS`] ago.
@@ -154,6 +157,9 @@ impl List {
         let starts = Vec::from_iter(nodes.iter().filter_map(|node| Some(format!("node {} at {}", node.node, show_time(node.started_ms?)))));
         if !starts.is_empty() && !question.by_connection {
             notes.push(format!("The clients before these starts are not known: {}.", starts.join(", ")));
+        }
+        if nodes.iter().any(|node| node.hides_clients) {
+            notes.push("You may not describe all topics, so other users' clients are listed only if they use one that you may.".to_owned());
         }
         let most = nodes.iter().map(|node| node.clients.len().saturating_add(node.left_out)).max().unwrap_or(0);
         let mut clients = add_up(nodes.into_iter().flat_map(|node| node.clients).collect());

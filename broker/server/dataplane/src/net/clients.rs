@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::ops::Bound;
 use std::rc::Rc;
 
-use coreline_health::clients::PERIOD_MS;
+use coreline_health::clients::{NOT_LOGGED_IN, PERIOD_MS};
 use coreline_wire::TopicId;
 use coreline_wire::api::ApiKey;
 
@@ -160,7 +160,8 @@ impl Net {
 }
 
 fn who(state: &ConnectionState) -> Who {
-    state.meter.who(state.principal().name(), state.peer.ip())
+    let lacks_login = state.protocol.is_sasl() && state.login.get().is_none();
+    state.meter.who(if lacks_login { NOT_LOGGED_IN } else { state.principal().name() }, state.peer.ip())
 }
 
 fn software(state: &ConnectionState) -> Option<String> {

@@ -32,7 +32,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let sortable = COLUMNS.iter().filter(|column| !column.0.is_empty()).map(|column| (column.0, ""));
     let (view, sort) = (params.choice("view", VIEWS)?, params.choice("sort", &Vec::from_iter([("", "")].into_iter().chain(sortable)))?);
     let given = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    let question = Question {
+    let mut question = Question {
         topic: given(params.get("topic").trim()),
         client_id: given(params.get("client")),
         user: given(params.get("user")),
@@ -40,13 +40,20 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         order: COLUMNS.iter().find(|column| column.0 == sort).map_or(Order::Bytes, |column| column.2),
         rows: ROWS,
     };
-    let found = fetch(visit.kafka()?, &question, None)?;
+    let mut found = fetch(visit.kafka()?, &question, None)?;
+    // It may have gone since the link to its connections was made.
+    let has_gone = question.by_connection && question.client_id.is_some() && found.clients.is_empty();
+    if has_gone {
+        question.by_connection = false;
+        found = fetch(visit.kafka()?, &question, None)?;
+    }
     let line = Line::new("client list").flag("connections", question.by_connection).option("sort", sort);
     let line =
         line.option("topic", params.get("topic").trim()).option("client", params.get("client")).option("of-user", params.get("user"));
     let body = html! {
         div {
             @for node in &found.missing { (notice("warn", &format!("Left out: {}.", unknown(node)))) }
+            @if has_gone && !found.clients.is_empty() { (notice("info", "This client has no open connection. These are the figures that it has left.")) }
             @for one in found.mistakes.iter().take(MISTAKES_SHOWN) { (mistake(visit, one)) }
             @if found.mistakes.len() > MISTAKES_SHOWN {
                 (notice("warn", &format!("`coreline client list --json` has {} more.", found.mistakes.len() - MISTAKES_SHOWN)))

@@ -107,7 +107,8 @@ pub(super) fn partitions(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
 
 pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let (node, _, state) = named(visit)?;
-    let mut all = configs::describe(visit.kafka()?, &Resource::Broker(node.id), None)?;
+    let is_down = node.state != "live";
+    let mut all = if node.state == "silent" { Vec::new() } else { configs::describe(visit.kafka()?, &Resource::Broker(node.id), None)? };
     all.retain(|row| passes_filter(visit, &row.name));
     all.sort_by_key(|row| row.source == "default");
     let (shown, pager) = paged(visit, "page", &all)?;
@@ -122,9 +123,11 @@ pub(super) fn settings(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         } }
     };
     let body = html! {
+        @if is_down && !shown.is_empty() { (notice("warn", "The node is down, so only the settings that the cluster stores for it are known.")) }
         .card {
             (filter(visit, "Filter settings", own_field(&node)))
-            @if shown.is_empty() { (empty("No setting has that in its name", "`coreline config --docs` explains every setting.")) }
+            @if shown.is_empty() && is_down { (empty("The node is down", "Only the node knows the settings of its file. The Overview has the next step.")) }
+            @else if shown.is_empty() { (empty("No setting has that in its name", "`coreline config --docs` explains every setting.")) }
             @else { (table(&["Setting", "Value", "Set by"], rows)) (pager) }
         }
     };

@@ -42,9 +42,8 @@ pub(crate) struct Row {
     pub(crate) total: Counts,
     pub(crate) recent: Counts,
     pub(crate) last_error: Option<usage::Error>,
-    /// The heaviest ones.
+    /// The heaviest first.
     pub(crate) topics: Vec<TopicId>,
-    pub(crate) has_more_topics: bool,
     /// Whether it has used the topic that was asked for; `None` if that cannot be told.
     pub(crate) has_topic: Option<bool>,
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::AddAssign;
 
-use coreline_health::clients::{Counts, LastError, TOPICS_NAMED};
+use coreline_health::clients::{Counts, LastError};
 use coreline_wire::TopicId;
 use hashbrown::HashMap;
 
@@ -85,8 +85,7 @@ impl Usage {
             total,
             recent,
             last_error: self.last_error.clone(),
-            has_more_topics: topics.len() > TOPICS_NAMED,
-            topics: topics.iter().take(TOPICS_NAMED).map(|(_, id)| *id).collect(),
+            topics: topics.iter().map(|(_, id)| *id).collect(),
             has_topic: if matches!(of_topic, Some(None)) { (!self.has_uncounted_topics).then_some(false) } else { Some(true) },
         }
     }

@@ -1,15 +1,20 @@
 //! Gathers the clients of all shards. The shards only copy their figures; another thread adds them up.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coreline_health::clients::{Client, Connection, KEPT_MS, LastError, NodeClients, Question, add_up, join_series};
+use coreline_health::clients::{Client, Connection, KEPT_MS, LastError, NodeClients, Question, TOPICS_NAMED, add_up, join_series};
 use coreline_wire::TopicId;
+use coreline_wire::acl::WILDCARD;
 use futures_util::future::join_all;
 
 use crate::metadata::MetadataImage;
+use crate::metadata::deleted::former_name;
 use crate::metrics::clients::{Row, ShardClients, TopicRef};
 use crate::runtime::clock;
+use crate::security::authorizer::Sight;
+use crate::security::gate::Gate;
 use crate::shard::{Shard, ShardReply, ShardRequest};
 use crate::time::{self, monotonic_us};
 
@@ -20,6 +25,8 @@ const SHARD_WITHIN: Duration = Duration::from_millis(1_500);
 pub struct Gathered {
     node: i32,
     question: Question,
+    /// The topics that the asker may describe, and its user.
+    asker: (Sight, String),
     /// `None` for a shard that does not respond.
     shards: Vec<Option<Box<ShardClients>>>,
     image: Arc<MetadataImage>,
@@ -27,8 +34,9 @@ pub struct Gathered {
     now_ms: (u64, i64),
 }
 
-/// Asks all shards. Hold `shard.lists_clients` until the result is dropped.
-pub async fn gather(shard: &Shard, question: Question) -> Gathered {
+/// Asks all shards. Hold `shard.lists_clients` until the result is dropped. Without a gate, the asker sees all.
+pub async fn gather(shard: &Shard, question: Question, gate: Option<&Gate<'_>>) -> Gathered {
+    let asker = gate.map(|gate| (gate.sight(), gate.user().to_owned())).unwrap_or_default();
     let image = shard.image();
     // A topic that does not exist has no bytes, but a client may have been refused for it.
     let topic = question.topic.as_ref().map(|name| image.topic_id(name).unwrap_or(TopicId::ZERO));
@@ -39,7 +47,7 @@ pub async fn gather(shard: &Shard, question: Question) -> Gathered {
         }
     };
     let shards = join_all(shard.mesh.shards().map(ask)).await;
-    Gathered { node: shard.node_id().get(), question, shards, image, now_ms: (monotonic_us() / 1_000, time::now_ms()) }
+    Gathered { node: shard.node_id().get(), question, asker, shards, image, now_ms: (monotonic_us() / 1_000, time::now_ms()) }
 }
 
 /// `None` for an id that no topic has any more.
@@ -54,8 +62,18 @@ impl Gathered {
     /// All clients that the question asks for, in the order of their names. It takes too long for a shard's thread.
     pub fn add_up(mut self) -> NodeClients {
         let mut answer = NodeClients { node: self.node, ..NodeClients::default() };
-        let (mut rows, mut shortest_ms) = (Vec::new(), u64::MAX);
-        for (id, shard) in (0..).zip(std::mem::take(&mut self.shards)) {
+        let (mut rows, mut shortest_ms, shards) = (Vec::new(), u64::MAX, std::mem::take(&mut self.shards));
+        let sees = self.asker.0.topics(&self.image);
+        let seen = |topic: &TopicRef| topic_name(&self.image, topic).filter(|name| sees(name));
+        answer.hides_clients = !sees(WILDCARD) || self.image.topics().any(|topic| !topic.is_internal() && !sees(former_name(&topic.name)));
+        // An id often names its topic. A client that shows no topic here may use hidden ones on another node, so it is left out too.
+        let is_shown = |row: &&Row| {
+            let refused_for = row.last_error.iter().filter_map(|error| error.topic.clone());
+            row.who.user == self.asker.1 || refused_for.chain(row.topics.iter().copied().map(TopicRef::Id)).any(|topic| seen(&topic).is_some())
+        };
+        let all = shards.iter().flatten().flat_map(|shard| shard.rows.iter().flatten()).take_while(|_| answer.hides_clients);
+        let shown = BTreeSet::from_iter(all.filter(is_shown).map(|row| row.who.clone()));
+        for (id, shard) in (0..).zip(shards) {
             let Some(shard) = shard else {
                 answer.silent_shards.push(id);
                 continue;
@@ -63,13 +81,13 @@ impl Gathered {
             shortest_ms = shortest_ms.min(shard.recent_ms);
             answer.has_forgotten |= shard.has_forgotten;
             answer.started_ms = (self.now_ms.0 < shard.started_ms + KEPT_MS).then(|| self.time_of_day(shard.started_ms));
-            for row in shard.rows.into_iter().flatten() {
+            for row in shard.rows.into_iter().flatten().filter(|row| !answer.hides_clients || shown.contains(&row.who)) {
                 if !self.question.has(&row.who.user, &row.who.client_id) || self.question.by_connection && row.connection.is_none() {
                     continue;
                 }
                 let refused_for = || topic_name(&self.image, row.last_error.as_ref()?.topic.as_ref()?);
                 if row.has_topic == Some(true) || refused_for() == self.question.topic {
-                    rows.push(self.client(row, id, shard.recent_ms));
+                    rows.push(self.client(row, id, shard.recent_ms, &seen));
                 } else {
                     answer.undecided += usize::from(row.has_topic.is_none());
                 }
@@ -86,8 +104,8 @@ impl Gathered {
         answer
     }
 
-    fn client(&self, row: Row, shard: u16, recent_ms: u64) -> Client {
-        let (node, name) = (self.node, |topic: &TopicRef| topic_name(&self.image, topic));
+    fn client(&self, row: Row, shard: u16, recent_ms: u64, name: &impl Fn(&TopicRef) -> Option<String>) -> Client {
+        let (node, topics) = (self.node, Vec::from_iter(row.topics.iter().filter_map(|id| name(&TopicRef::Id(*id))).take(TOPICS_NAMED)));
         let place = row.connection.as_ref().filter(|_| self.question.by_connection);
         Client {
             user: row.who.user,
@@ -109,8 +127,8 @@ impl Gathered {
                 at_ms: last.at_ms,
                 series_since_ms: last.series_since_ms,
             }),
-            topics: row.topics.into_iter().filter_map(|id| name(&TopicRef::Id(id))).collect(),
-            has_more_topics: row.has_more_topics,
+            has_more_topics: row.topics.iter().filter(|id| self.image.live_topic(**id).is_some()).nth(topics.len()).is_some(),
+            topics,
         }
     }
 
