@@ -103,9 +103,9 @@ fn start_console(node: &Node<'_>) -> Result<(), Fatal> {
         .through(listener, "CONSOLE")
         .ok_or_else(|| Fatal::new(format!("console.listener: listener {} has no address", listener.name)))?;
     let advertised = node.endpoints.iter().map(|endpoint| &endpoint.host);
-    let (url, settings) = (config.console_schema_registry_url.as_deref(), config.console_schema_registry_config.as_deref());
     let options = Options {
-        schemas: Schemas::new(url, settings, config.console_schema_dir.as_deref()).map_err(Fatal::new)?,
+        schemas: schemas(config).map_err(Fatal::new)?,
+        has_http: config.http_address().is_some(),
         mechanisms: mechanisms(config, listener),
         is_read_only: config.console_read_only,
         host_names: config.console_host_names.iter().flatten().chain(advertised).chain([&wanted.host]).cloned().collect(),
@@ -120,6 +120,12 @@ fn start_console(node: &Node<'_>) -> Result<(), Fatal> {
         }
     }
     Ok(())
+}
+
+/// Where the console finds schemas, or why the settings for that stop a start.
+pub(super) fn schemas(config: &Config) -> Result<Schemas, String> {
+    let (url, settings) = (config.console_schema_registry_url.as_deref(), config.console_schema_registry_config.as_deref());
+    Schemas::new(url, settings, config.console_schema_dir.as_deref())
 }
 
 fn mechanisms(config: &Config, listener: &Listener) -> Option<Vec<String>> {

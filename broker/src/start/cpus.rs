@@ -73,9 +73,22 @@ impl Cpus {
 
 /// CPUs that this thread may run on (`taskset`, cpusets and containers restrict them).
 pub(super) fn allowed() -> Result<Vec<usize>, Fatal> {
-    let set = sched_getaffinity(Pid::from_raw(0))
-        .map_err(|error| Fatal::new(format!("cannot read the CPU affinity of this process: {error}")))?;
-    Ok((0..CpuSet::count()).filter(|cpu| set.is_set(*cpu).unwrap_or(false)).collect())
+    match sched_getaffinity(Pid::from_raw(0)) {
+        Ok(set) => Ok((0..CpuSet::count()).filter(|cpu| set.is_set(*cpu).unwrap_or(false)).collect()),
+        // The kernel refuses a set that is smaller than its possible CPUs. It takes one as an affinity, so the first 1,024 can be used.
+        Err(error) => {
+            let [status, online] = ["/proc/thread-self/status", "/sys/devices/system/cpu/online"].map(|path| fs::read_to_string(path).unwrap_or_default());
+            listed(&status, &online).ok_or_else(|| Fatal::new(format!("cannot read the CPU affinity of this process: {error}")))
+        }
+    }
+}
+
+/// The same from the texts of the kernel.
+fn listed(status: &str, online: &str) -> Option<Vec<usize>> {
+    let parse = |list: &str| coreline_text::cpu_list::parse(list, 1 << 16).ok();
+    let (mut cpus, online) = (parse(status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?)?, parse(online)?);
+    cpus.retain(|cpu| *cpu < CpuSet::count() && online.contains(cpu));
+    Some(cpus).filter(|cpus| !cpus.is_empty())
 }
 
 /// Asks the kernel instead of the inherited mask, which lacks isolated CPUs.
@@ -119,5 +132,16 @@ impl Claims {
             let _ = fcntl(&self.0, FcntlArg::F_OFD_SETLK(&byte(libc::F_UNLCK)));
         }
         is_alone
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_a_kernel_with_more_cpus_than_a_set_the_first_are_used() {
+        assert_eq!(listed("Name:\tcoreline\nCpus_allowed_list:\t1-8191\n", "0-2,1023-1100\n"), Some(vec![1, 2, 1023]));
+        assert_eq!(listed("", "0-2\n"), None);
     }
 }

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Instant;
 
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use super::in_flight::{Watched, Work};
 use super::{Chunk, JournalIo, ReadThrottle, page_cache};
@@ -27,7 +26,7 @@ pub(super) fn read(
             let len = (throttle.piece_bytes(JournalIo::begun(), Instant::now()) as u64).min(range.end - asked);
             if !page_cache::is_resident(file.as_fd(), asked, asked + len) {
                 throttle.give_way(len);
-                let _ = posix_fadvise(file, asked as libc::off_t, len as libc::off_t, PosixFadviseAdvice::POSIX_FADV_WILLNEED);
+                page_cache::ask_for(file.as_fd(), asked, asked + len);
             }
             asked += len;
         }

@@ -1,12 +1,26 @@
-//! Checks which parts of a file are in the page cache, without waiting for the device.
+//! Checks which parts of a file are in the page cache, and asks for others, without waiting for the device.
 
 #![allow(unsafe_code)]
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+
 /// Distance between the tested bytes on kernels that cannot count cached pages.
 const PROBE_BYTES: usize = 16 * 1024;
+
+/// The kernel cuts one request to the device's read-ahead or its largest transfer, which are rarely below this.
+const ADVISED_BYTES: u64 = 128 << 10;
+
+/// Begins to read a range. The first call gives the device large requests where it takes them; the others find those pages present.
+/// A failure only leaves the work to the reads that follow.
+pub fn ask_for(file: BorrowedFd<'_>, from: u64, to: u64) {
+    let steps = (from..to).step_by(ADVISED_BYTES as usize).skip(1).map(|at| (at, ADVISED_BYTES.min(to - at)));
+    for (at, len) in [(from, to - from)].into_iter().chain(steps) {
+        let _ = posix_fadvise(file, at as libc::off_t, len as libc::off_t, PosixFadviseAdvice::POSIX_FADV_WILLNEED);
+    }
+}
 
 #[repr(C)]
 struct CachestatRange {

@@ -15,6 +15,7 @@ mod endpoint;
 mod listing;
 mod registry;
 pub mod server;
+mod shared_socket;
 
 pub use agent::{agent, get};
 pub use bucket::Bucket;

@@ -22,6 +22,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout, timeout_at};
 
+use crate::shared_socket::Shared;
+
 /// A request whose body has not been read.
 pub type Request = hyper::Request<Incoming>;
 /// All ports have one type of body, so that hyper is compiled once.
@@ -209,6 +211,8 @@ async fn converse(socket: TcpStream, mut connection: Connection, limits: Limits,
     socket.set_nodelay(true)?;
     let mut first = [0];
     timeout(limits.opened_within, socket.peek(&mut first)).await??;
+    let socket = Shared(Arc::new(Mutex::new(socket)));
+    let watched = &socket.clone();
     let stream: Box<dyn Stream> = match handler.tls() {
         Some(tls) if first == [HANDSHAKE] => {
             connection.is_tls = true;
@@ -220,13 +224,22 @@ async fn converse(socket: TcpStream, mut connection: Connection, limits: Limits,
         }
     };
     let connection = &connection;
-    let service = hyper::service::service_fn(|request| async move {
-        handler.respond(request, connection).await.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted))
+    // A client that has closed its sending side may wait for the answer, or have left. Only a slow request that changes nothing is dropped.
+    let service = hyper::service::service_fn(|request: Request| async move {
+        let may_drop = request.method().is_safe() && !limits.is_for_probes;
+        let mut pending = handler.respond(request, connection);
+        loop {
+            match timeout(LEFT_AFTER, &mut pending).await {
+                Ok(Some(response)) => return Ok(response),
+                Err(_) if !(may_drop && watched.has_ended()) => {}
+                _ => return Err(io::Error::from(io::ErrorKind::ConnectionAborted)),
+            }
+        }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(limits.head_within).max_buf_size(limits.head_bytes);
+    http.timer(TokioTimer::new()).header_read_timeout(limits.head_within).max_buf_size(limits.head_bytes).half_close(true);
     if limits.is_for_probes {
-        http.keep_alive(false).half_close(true).ignore_invalid_headers(true).title_case_headers(true);
+        http.keep_alive(false).ignore_invalid_headers(true).title_case_headers(true);
     }
     http.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
 }
@@ -235,6 +248,8 @@ async fn converse(socket: TcpStream, mut connection: Connection, limits: Limits,
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
+/// How often a request that waits looks whether its client has closed.
+const LEFT_AFTER: Duration = Duration::from_secs(1);
 /// The pause after the kernel has refused a descriptor.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -308,5 +323,35 @@ mod tests {
         let mut slow = TcpStream::connect(start(1, Duration::from_millis(50))).unwrap();
         let _ = slow.write_all(b"GET /");
         assert_eq!(rest(slow), "");
+    }
+
+    /// Answers after a pause, and a GET of `/waits` never.
+    struct Slow;
+
+    impl Handler for Slow {
+        fn respond<'a>(&'a self, request: Request, _: &'a Connection) -> Pending<'a> {
+            Box::pin(async move {
+                match (request.method().is_safe(), request.uri().path()) {
+                    (true, "/waits") => std::future::pending().await,
+                    (true, _) => tokio::task::yield_now().await,
+                    (false, _) => sleep(LEFT_AFTER * 3 / 2).await,
+                }
+                Some(response(200, [], Bytes::new()))
+            })
+        }
+    }
+
+    #[test]
+    fn a_client_that_closes_its_sending_side_gets_its_answer_unless_it_only_waits() {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, limits) = (port.local_addr().unwrap(), Limits::for_probes(8, Duration::from_secs(600), HEAD_BYTES));
+        std::thread::spawn(move || serve(port, Limits { is_for_probes: false, ..limits }, Arc::new(Slow)));
+        let streams = ["POST /", "GET /", "GET /waits"].map(|request| {
+            let mut stream = TcpStream::connect(address).unwrap();
+            stream.write_all(format!("{request} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();
+            stream.shutdown(Shutdown::Write).unwrap();
+            stream
+        });
+        assert_eq!(streams.map(|stream| rest(stream).starts_with("HTTP/1.1 200")), [true, true, false]);
     }
 }

@@ -56,19 +56,30 @@ impl CalendarTime {
         self.zone.is_some()
     }
 
-    /// Milliseconds since 1970; `None` for a local time that is skipped when clocks are set forward.
-    pub fn unix_ms(self) -> Option<i64> {
+    /// Milliseconds since 1970. The error follows the text of the time.
+    pub fn unix_ms(self) -> Result<i64, String> {
         let offset = match self.zone {
             None => Offset::UTC,
             Some(Zone::Fixed(offset)) => offset,
-            Some(Zone::Local) => match TimeZone::system().to_ambiguous_timestamp(self.time).offset() {
+            Some(Zone::Local) => match local_zone()?.to_ambiguous_timestamp(self.time).offset() {
                 // When clocks are set back, a time occurs twice: take the first.
                 AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Fold { before: offset, .. } => offset,
-                AmbiguousOffset::Gap { .. } => return None,
+                AmbiguousOffset::Gap { .. } => return Err("does not exist: clocks are set forward at that time".to_owned()),
             },
         };
-        Some(i64::try_from(self.time.duration_since(EPOCH).as_millis()).ok()? - i64::from(offset.seconds()) * 1_000)
+        // The calendar has 20,000 years, so that fits.
+        Ok(self.time.duration_since(EPOCH).as_millis() as i64 - i64::from(offset.seconds()) * 1_000)
     }
+}
+
+/// A host that names no zone at all, such as a bare container, is in UTC.
+fn local_zone() -> Result<TimeZone, String> {
+    let how = "set TZ to a name such as Europe/Berlin, or write the offset, such as +01:00";
+    TimeZone::try_system().or_else(|_| match std::env::var_os("TZ").filter(|name| !name.is_empty()) {
+        Some(name) => Err(format!("is a local time, but the zone TZ={} is not known here; {how}", name.display())),
+        None if std::fs::symlink_metadata("/etc/localtime").is_ok() => Err(format!("is a local time, but /etc/localtime is no zone; {how}")),
+        None => Ok(TimeZone::UTC),
+    })
 }
 
 #[cfg(test)]
@@ -76,7 +87,7 @@ mod tests {
     use super::*;
 
     fn unix_ms(text: &str) -> Option<i64> {
-        CalendarTime::parse(text)?.unix_ms()
+        CalendarTime::parse(text)?.unix_ms().ok()
     }
 
     #[test]

@@ -15,7 +15,7 @@ const FILE_BYTES_MAX: usize = 1 << 20;
 const SECRETS: [&str; 6] = ["password", "secret", "jaas.config", "keystore.key", "user.info", "auth.token"];
 
 /// The settings that declare providers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Providers(BTreeMap<String, String>);
 
 impl Providers {
@@ -28,6 +28,11 @@ impl Providers {
     pub fn declare<N: AsRef<str>, V: AsRef<str>>(&mut self, settings: impl IntoIterator<Item = (N, V)>) {
         let own = settings.into_iter().filter(|(name, _)| Providers::takes(name.as_ref().trim()));
         self.0.extend(own.map(|(name, value)| (name.as_ref().trim().to_owned(), value.as_ref().trim().to_owned())));
+    }
+
+    /// The names and values of those settings.
+    pub fn declarations(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Lets the declarations of a later source override these.

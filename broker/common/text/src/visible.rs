@@ -36,9 +36,10 @@ pub fn harmless(text: &str) -> String {
     text.chars().map(shown).collect()
 }
 
-/// Whether a character is invisible and changes how its neighbours are shown.
+/// Whether a character is invisible, and hides text or changes how its neighbours are shown.
 pub fn steers(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+    // Persian, Indic scripts and emoji need the joiners, and Japanese names the variation selectors.
+    is_hidden(c) && !matches!(c, '\u{200c}' | '\u{200d}' | '\u{e0100}'..='\u{e01ef}')
 }
 
 fn written(text: &str, form: Form) -> String {
@@ -114,7 +115,8 @@ pub fn harmless_json(text: &str) -> String {
     if !text.chars().any(|c| steers(c) && c != '\n') {
         return text.to_string();
     }
-    text.chars().map(|c| if steers(c) && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
+    let escaped = |c: char| c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect();
+    text.chars().map(|c| if steers(c) && c != '\n' { escaped(c) } else { c.to_string() }).collect()
 }
 
 #[cfg(test)]
@@ -143,5 +145,11 @@ mod tests {
     fn a_label_is_what_prometheus_reads_back() {
         assert_eq!(label("a\"b\\\n"), r#"a\"b\\\n"#);
         assert_eq!(label("g\u{1b}[31m\u{2028}"), r"g\\u{1b}[31m\\u{2028}");
+    }
+
+    #[test]
+    fn tag_characters_are_escaped_in_tables_and_in_json() {
+        assert_eq!((harmless("a\u{e0041}"), harmless_json("\"a\u{e0041}\"")), (r"a\u{e0041}".to_owned(), r#""a\udb40\udc41""#.to_owned()));
+        assert_eq!(harmless("👩\u{200d}💻"), "👩\u{200d}💻");
     }
 }

@@ -16,7 +16,7 @@ const WIDTH: usize = 120;
 /// The file's text.
 pub(super) fn example(config: &Config) -> String {
     let settings = config.entries().filter(|(key, _)| !key.is_listed_only_when_set() && !key.is_sensitive());
-    settings.fold(HEAD.to_owned(), |text, (key, entry)| text + "\n" + &setting(key, entry))
+    settings.fold(HEAD.to_owned() + &config.provider_lines(), |text, (key, entry)| text + "\n" + &setting(key, entry))
 }
 
 fn setting(key: &Key, entry: &Entry) -> String {
@@ -29,7 +29,7 @@ fn setting(key: &Key, entry: &Entry) -> String {
     let mark = if entry.source == Source::Default { "#" } else { "" };
     // In TOML, `max.connections` cannot be both a value and a table.
     let name = if registry::extends_a_key(key.name) { format!("\"{}\"", key.name) } else { key.name.to_owned() };
-    match entry.value.toml() {
+    match entry.shown().toml() {
         Some(value) => text += &format!("{mark}{name} = {value}\n"),
         None => text += &format!("#{name} =\n"),
     }

@@ -17,7 +17,7 @@ use nix::unistd::{AccessFlags, access};
 use socket2::{Domain, Socket, Type};
 
 use super::{data_dir, kept_paths, named_files};
-use crate::start::{admin, data_dirs, first_user, resources};
+use crate::start::{admin, console, data_dirs, first_user, resources};
 
 /// What is wrong with the files that the settings name, in the words of the start. Starting again does not mend it.
 pub fn of_files(config: &Config) -> Vec<String> {
@@ -36,6 +36,7 @@ pub fn of_files(config: &Config) -> Vec<String> {
         coreline_dataplane::tier::NodeTier::open(config).map(drop),
         config.operator_socket.as_deref().map_or(Ok(()), socket),
         first_user.map_or(Ok(()), first_user::check),
+        config.console_address().and(config.listener_of_console().ok()).map_or(Ok(()), |_| console::schemas(config).map(drop)),
     ];
     outcomes.into_iter().filter_map(Result::err).collect()
 }

@@ -171,5 +171,11 @@ fn alter(remote: &Remote, entity: &[(&str, Option<String>)], ops: &[(String, Opt
             _ => Outcome::failed(&name, entry.error_code, entry.error_message.as_deref()),
         })
     })?;
+    let is_set = outcome.message.is_none() && ops.iter().any(|(_, value)| value.is_some());
+    if let Some((_, Some(user))) = entity.iter().find(|(kind, _)| *kind == "user" && is_set)
+        && let Some(note) = crate::user::unknown(&mut session.cluster, &format!("User:{user}"), "quotas")
+    {
+        note!("{}", crate::out::harmless(&note));
+    }
     report(&mut session.out, "quotas of", &[outcome])
 }

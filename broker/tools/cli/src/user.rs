@@ -240,12 +240,12 @@ fn alter(cluster: &mut Cluster, request: &AlterUserScramCredentialsRequest) -> R
 }
 
 /// A warning if this principal looks like a user with a password, the cluster has such users, and it is none of them.
-pub(crate) fn unknown(cluster: &mut Cluster, principal: &str) -> Option<String> {
+pub(crate) fn unknown(cluster: &mut Cluster, principal: &str, rules: &str) -> Option<String> {
     let name = principal.strip_prefix("User:").filter(|name| !["*", "ANONYMOUS"].contains(name) && !name.contains(['=', ':']))?;
     let users = describe(cluster, None).ok().filter(|users| !users.is_empty() && users.iter().all(|user| user.name != name))?;
     let near = coreline_text::nearest::nearest(name, users.iter().map(|user| user.name.as_str()));
     let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     Some(format!(
-        "there is no user {name}: the ACLs apply once it is created, or to a certificate, OAuth token or Kerberos login of that name{hint}"
+        "there is no user {name}: the {rules} apply once it is created, or to a certificate, OAuth token or Kerberos login of that name{hint}"
     ))
 }

@@ -66,8 +66,11 @@ impl Page {
     }
 
     /// With `may_repeat`, the script may send the request again.
-    pub(crate) fn of_trouble(section: Section, trouble: &Trouble, may_repeat: bool) -> Page {
-        let (title, address, _) = section.entry();
+    pub(crate) fn of_trouble(path: &str, trouble: &Trouble, may_repeat: bool) -> Page {
+        let section = Section::of(path);
+        // Every user may list topics.
+        let is_refused_itself = trouble.status == 403 && section.entry().1.trim_end_matches('/') == path.trim_end_matches('/');
+        let (title, address, _) = if is_refused_itself { Section::Topics } else { section }.entry();
         let body = html! { (notice("bad", &trouble.why)) p { a.button href=(address) { "Go to " (title) } } };
         let page = Page { status: trouble.status, ..Page::new(section, trouble.title(), body) };
         if may_repeat && trouble.is_passing { page.live(0) } else { page }

@@ -59,6 +59,8 @@ pub struct Options {
     pub host_names: Vec<String>,
     /// Where it finds schemas to decode records.
     pub schemas: Schemas,
+    /// Its node serves the schema registry over HTTP.
+    pub has_http: bool,
 }
 
 /// What a thread of the console does.

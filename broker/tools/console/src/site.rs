@@ -12,7 +12,7 @@ use coreline_reports::embed::{self, Cluster, Command, Login, NoClient, Ran};
 use coreline_reports::rights::caller;
 
 use crate::guard::{self, Claims};
-use crate::layout::{Page, Section};
+use crate::layout::Page;
 use crate::limits::{CLIENT_REST_MAX, PAGE_BYTES, RESTING_CLIENTS_MAX};
 use crate::memory::{Lease, Memory};
 use crate::offers::Offers;
@@ -164,7 +164,7 @@ impl Site {
                 self.end(session);
                 login::ask(request, true)
             }
-            _ => Page::of_trouble(Section::of(&request.path), &trouble, !request.is_post && !request.is_download()).reply(&visit),
+            _ => Page::of_trouble(&request.path, &trouble, !request.is_post && !request.is_download()).reply(&visit),
         }))
     }
 

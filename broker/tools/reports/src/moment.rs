@@ -36,8 +36,7 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
         let number: i64 = text.parse().map_err(|_| wrong())?;
         return if text.len() >= 11 { Ok(number) } else { Ok(number * 1000) };
     }
-    let at = CalendarTime::parse(text).ok_or_else(wrong)?.unix_ms();
-    at.ok_or_else(|| format!("'{text}' does not exist: clocks are set forward at that time"))
+    CalendarTime::parse(text).ok_or_else(wrong)?.unix_ms().map_err(|why| format!("'{text}' {why}"))
 }
 
 /// The same for a question about the past, in which a time of day without a date is the last such time. Says if it is read as UTC.
@@ -48,8 +47,8 @@ pub fn parse_past_time(text: &str, now_ms: i64) -> Result<i64, String> {
         return parse_time(text, now_ms);
     };
     // The date in another zone may be ahead, and so may a clock by a little.
-    let at_ms = (-2..=1).filter_map(|days| on_day(days)?.unix_ms()).filter(|ms| *ms <= now_ms + 60_000).max();
-    let at_ms = at_ms.ok_or_else(|| format!("'{text}' needs a date"))?;
+    let at_ms = (-2..=1).filter_map(|days| on_day(days)?.unix_ms().ok()).filter(|ms| *ms <= now_ms + 60_000).max();
+    let at_ms = at_ms.ok_or_else(|| format!("'{text}' {}", today.unix_ms().err().unwrap_or_else(|| "needs a date".to_owned())))?;
     if !today.has_zone() {
         crate::notes::note(format!("'{text}' is read as {}; use '{text} local' for local time", show_time(at_ms)));
     }

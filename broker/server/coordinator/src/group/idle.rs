@@ -13,7 +13,7 @@ use crate::Now;
 use crate::cluster::Cluster;
 use crate::group::record::OffsetValue;
 
-/// From this share of the limit on, idle groups are removed. Health has named the limit since 80 %, so an operator could raise it.
+/// From this share of the limit on, idle groups are removed.
 const CROWDED_PERCENT: usize = 90;
 /// They are removed down to this share, so that not every new group causes a search.
 const ROOMY_PERCENT: usize = 85;

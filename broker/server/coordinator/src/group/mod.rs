@@ -168,6 +168,8 @@ struct Slot {
     may_have_misplaced: bool,
     /// The last check of retention has kept an offset only because its record may exist.
     has_idle_offsets: bool,
+    /// The groups of which that check has kept nothing else.
+    idle_groups: usize,
     /// Groups that a write in flight converts to the other kind.
     converting: BTreeSet<Rc<str>>,
     /// Events that wait for a write, by group. At most `max_pending_writes` per group.

@@ -46,7 +46,7 @@ impl Slot {
     /// The offsets of the `evicted` groups go although their records exist.
     pub(super) fn retention(&mut self, ctx: &mut Context<'_>, evicted: &BTreeSet<Rc<str>>) {
         let retention = ctx.cluster.offsets_retention(ctx.config);
-        self.has_idle_offsets = false;
+        (self.has_idle_offsets, self.idle_groups) = (false, 0);
         for id in &Vec::from_iter(self.groups.keys().cloned()) {
             if self.is_in_use(ctx, id) || ctx.writes.len() >= ctx.config.max_pending_writes {
                 continue;
@@ -60,7 +60,7 @@ impl Slot {
                 group.write_state(ctx);
                 continue;
             }
-            let (mut expired, mut all) = (Vec::new(), true);
+            let (mut expired, mut all, mut are_all_due) = (Vec::new(), true, true);
             for (topic, partitions) in offsets.into_iter().flatten() {
                 let is_read = group.reads(&self.image, id, topic);
                 // The place in an added partition is its first record, and would go with the last offset in the topic.
@@ -73,6 +73,7 @@ impl Slot {
                     let may_stay = retention.keeps_idle && value.expire_timestamp_ms < 0 && !evicted.contains(id);
                     let is_idle = is_due && may_stay && (has_unread || ctx.idle.may_have_record(ctx.cluster, key, value));
                     self.has_idle_offsets |= is_idle;
+                    are_all_due &= is_due;
                     if is_due && !is_idle {
                         expired.push(key);
                     } else {
@@ -83,6 +84,7 @@ impl Slot {
                     expired.extend(deletions.into_iter().map(|(partition, _)| (topic.as_str(), *partition)));
                 }
             }
+            self.idle_groups += usize::from(are_all_due && !all);
             // No member can subscribe to a deleted topic, so that says nothing about its offsets.
             expired.retain(|(topic, _)| all || !coreline_metadata::deleted::is_hidden_name(topic));
             if let Some((topic, _)) = expired.first() {

@@ -4,9 +4,9 @@ use super::GroupCoordinator;
 use crate::messages::GroupRequest;
 
 impl GroupCoordinator {
-    /// The number of groups, and its limit.
+    /// The number of groups, and its limit. Idle groups do not count, because they make room.
     pub fn groups_and_limit(&self) -> (usize, usize) {
-        (self.group_count(), self.config.max_groups)
+        (self.group_count().saturating_sub(self.slots.iter().map(|slot| slot.idle_groups).sum()), self.config.max_groups)
     }
 
     /// The members of the group that is nearest to its limit, and that limit. A heartbeat of any member brings it up to date.

@@ -122,7 +122,9 @@ impl History {
     /// The sum over a window on a node with so many shards.
     pub fn sum(&self, window: Window, shards: u16, now_ms: i64) -> NodeSamples {
         let until_ms = window.until_ms.unwrap_or(i64::MAX).clamp(now_ms - KEPT_MS, now_ms + 1);
-        let from_ms = interval_of(until_ms - window.last_ms.clamp(1, KEPT_MS)).max(interval_of(now_ms - KEPT_MS));
+        // A window that ends with the unfinished interval must not slide back into the one before it.
+        let asked_ms = window.until_ms.map_or(until_ms, |ms| ms.clamp(until_ms, interval_of(now_ms) + INTERVAL_MS));
+        let from_ms = interval_of(asked_ms - window.last_ms.clamp(1, KEPT_MS)).max(interval_of(now_ms - KEPT_MS));
         let (mut all, mut intervals) = (Sample::default(), Vec::new());
         for (&at_ms, sample) in self.samples.range(from_ms..until_ms) {
             all.add(sample, SLOWEST_PER_ANSWER);

@@ -17,7 +17,6 @@ use coreline_storage::io::{JournalIo, ReadThrottle};
 use futures_channel::oneshot;
 use hashbrown::HashMap;
 use nix::errno::Errno;
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::sendfile::sendfile64;
 
 use crate::limits::{READ_WINDOW_BYTES, SENDFILE_STEP_BYTES};
@@ -238,9 +237,8 @@ fn read_in(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>, thrott
 
 /// Reads one piece, the unit of device requests, into the page cache. Returns false at the end of the file.
 fn read_piece(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>) -> Result<bool, Errno> {
+    coreline_storage::io::page_cache::ask_for(file, from, to);
     let (Ok(mut at), Ok(to)) = (i64::try_from(from), i64::try_from(to)) else { return Err(Errno::EINVAL) };
-    // Requests the whole piece from the device at once. If that fails, the reads below do it in smaller steps.
-    let _ = posix_fadvise(file, at, to - at, PosixFadviseAdvice::POSIX_FADV_WILLNEED);
     let mut copy = null.is_none().then(|| vec![0; SENDFILE_STEP_BYTES]);
     while at < to {
         let want = usize::try_from(to - at).unwrap_or(SENDFILE_STEP_BYTES).min(SENDFILE_STEP_BYTES);
@@ -267,6 +265,7 @@ fn read_piece(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>) -> 
 mod tests {
     use super::*;
     use coreline_storage::io::page_cache::is_resident;
+    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
     use futures_lite::future::block_on;
     use std::io::Write;
     use std::os::fd::OwnedFd;

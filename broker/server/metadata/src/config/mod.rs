@@ -79,6 +79,15 @@ pub struct Entry {
     pub value: Value,
     /// Its source.
     pub source: Source,
+    /// The text as it was written, if a config provider has resolved it. It is printed instead of the value, which may be a secret.
+    pub placeholder: Option<String>,
+}
+
+impl Entry {
+    /// The value to print.
+    pub fn shown(&self) -> Value {
+        self.placeholder.clone().map_or_else(|| self.value.clone(), Value::Text)
+    }
 }
 
 /// The static configuration of one process: immutable, shared by all shards. Dereferences to [`Settings`], for `config.num_partitions`.
@@ -91,6 +100,7 @@ pub struct Config {
     listener_settings: Vec<Settings>,
     entries: Vec<Entry>,
     listener_entries: Vec<ListenerEntry>,
+    providers: Providers,
     notes: Vec<String>,
 }
 
@@ -179,6 +189,12 @@ impl Config {
         Some((&BROKER_KEYS[index], &self.entries[index]))
     }
 
+    /// The settings that declare config providers, as lines of TOML. A printed file needs them for its placeholders.
+    pub fn provider_lines(&self) -> String {
+        let line = |(name, value): (&str, &str)| format!("{} = {}\n", serde_json::Value::from(name), serde_json::Value::from(value));
+        self.providers.declarations().map(line).collect()
+    }
+
     /// Warnings for the operator, such as settings without effect.
     pub fn notes(&self) -> &[String] {
         &self.notes
@@ -263,7 +279,7 @@ impl Default for ConfigBuilder {
 impl ConfigBuilder {
     /// All defaults.
     pub fn new() -> ConfigBuilder {
-        let entries = BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default }).collect();
+        let entries = BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default, placeholder: None }).collect();
         ConfigBuilder {
             entries,
             listener_entries: Vec::new(),
@@ -319,7 +335,7 @@ impl ConfigBuilder {
         };
         match BROKER_KEYS[index].parse(value) {
             _ if self.passes_over_empty(key, &FileValue::Plain(value.to_owned()), &Source::Flag(flag)) => {}
-            Ok(value) => self.entries[index] = Entry { value, source: Source::Flag(flag) },
+            Ok(value) => self.entries[index] = Entry { value, source: Source::Flag(flag), placeholder: None },
             Err(reason) => self.problem(flag.into(), "", format!("{reason}, found {:?}", value.trim())),
         }
     }
@@ -327,7 +343,9 @@ impl ConfigBuilder {
     /// With `strangers`, unknown names are ignored unless they look like typing errors.
     fn apply(&mut self, name: &str, value: &FileValue, source: Source, strangers: bool) {
         let name = registry::broker_alias(name);
+        let written = value;
         let Some(value) = &self.resolved(name, value, &source) else { return };
+        let placeholder = Some(written.text().to_string()).filter(|text| **text != *value.text());
         if self.passes_over_empty(name, value, &source) {
             return;
         }
@@ -340,12 +358,15 @@ impl ConfigBuilder {
                 return self.problem(source.to_string(), name, why.into());
             }
             return match (value.to_value(key).map(Value::with_items_once), own) {
-                (Err(reason), _) => self.problem(source.to_string(), name, reason),
-                (Ok(value), None) => self.entries[index] = Entry { value, source },
+                (Err(reason), _) => {
+                    let reason = placeholder.map_or(reason, |text| format!("{text} stands for no valid {}", key.kind));
+                    self.problem(source.to_string(), name, reason)
+                }
+                (Ok(value), None) => self.entries[index] = Entry { value, source, placeholder },
                 (Ok(value), Some((listener, _))) => {
                     let mechanism = per_listener::mechanism(name);
                     self.listener_entries.retain(|other| (&other.listener, other.index, other.mechanism) != (&listener, index, mechanism));
-                    self.listener_entries.push(ListenerEntry { listener, index, mechanism, entry: Entry { value, source } });
+                    self.listener_entries.push(ListenerEntry { listener, index, mechanism, entry: Entry { value, source, placeholder } });
                 }
             };
         }

@@ -17,7 +17,7 @@ pub fn toml(config: &Config) -> String {
     let lines: Vec<(String, String)> = config
         .named_entries()
         .map(|(name, key, entry)| {
-            let value = if key.is_sensitive() { None } else { entry.value.toml() };
+            let value = if key.is_sensitive() { None } else { entry.shown().toml() };
             let mark = if entry.source == Source::Default && !is_bare { "# " } else { "" };
             let text = match value {
                 Some(value) if registry::extends_a_key(&name) => format!("{mark}\"{name}\" = {value}"),
@@ -35,7 +35,7 @@ pub fn toml(config: &Config) -> String {
     let title = if is_bare { "# The defaults of a single node. For a file to edit, run `coreline config --example`.\n" } else { "" };
     let notes = config.notes().iter().fold(title.to_string(), |out, note| out + "# " + note + "\n");
     let width = lines.iter().map(|(text, _)| text.len()).max().unwrap_or(0).min(72);
-    lines.iter().fold(notes, |mut out, (text, source)| {
+    lines.iter().fold(notes + &config.provider_lines(), |mut out, (text, source)| {
         let _ = writeln!(out, "{text:width$}  # {source}");
         out
     })
@@ -46,7 +46,7 @@ pub fn json(config: &Config) -> String {
     let rows: Vec<String> = config
         .named_entries()
         .map(|(name, key, entry)| {
-            let value = if key.is_sensitive() { None } else { entry.value.text() };
+            let value = if key.is_sensitive() { None } else { entry.shown().text() };
             let value = value.map_or("null".to_string(), |v| json_string(&v));
             format!("  {{\"key\": {}, \"value\": {value}, \"source\": {}}}", json_string(&name), json_string(&entry.source.to_string()))
         })
@@ -193,5 +193,26 @@ mod tests {
         };
         let text = toml(&read("a.properties", "delegation.token.secret.key=sesame").expect("valid"));
         assert!(!text.contains("sesame") && read("printed.toml", &text).is_err(), "{text}");
+    }
+
+    #[test]
+    fn what_a_provider_has_resolved_is_printed_as_its_placeholder_and_reads_back() {
+        let secrets = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(secrets.path(), "login=me:hunter2\ncount=7\n").expect("written");
+        let read = |name: &str, text: &str| {
+            let mut builder = ConfigBuilder::new();
+            builder.file(name, &text.replace("FILE", &secrets.path().display().to_string()));
+            builder.finish().map_err(|error| error.to_string())
+        };
+        let declared = "config.providers=f\nconfig.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider\n";
+        let lines = "console.schema.registry.url=http://${f:FILE:login}@localhost\nnum.partitions=${f:FILE:count}\n";
+        let config = read("a.properties", &format!("{declared}{lines}")).expect("valid");
+        for printed in [toml(&config), json(&config)] {
+            assert!(!printed.contains("hunter2") && printed.contains(":login}@localhost"), "{printed}");
+        }
+        let again = read("printed.toml", &toml(&config)).expect("what is printed can be read");
+        assert_eq!((again.num_partitions, again.console_schema_registry_url.as_deref()), (7, Some("http://me:hunter2@localhost")));
+        let why = read("a.properties", &format!("{declared}num.partitions=${{f:FILE:login}}")).expect_err("no number");
+        assert!(!why.contains("hunter2") && why.contains("num.partitions"), "{why}");
     }
 }

@@ -240,7 +240,7 @@ fn add(session: &mut Session, selection: &Selection, dry_run: bool, force: bool)
         note!("{why}");
     }
     explain(&before, &after, &acls, force)?;
-    if let Some(note) = crate::user::unknown(&mut session.cluster, &principal(&selection.user)) {
+    if let Some(note) = crate::user::unknown(&mut session.cluster, &principal(&selection.user), "ACLs") {
         note!("{}", harmless(&note));
     }
     if !dry_run {
@@ -334,6 +334,9 @@ fn check(
     let served = if !allowed && mode == "report" { "; it is served nevertheless, because the mode is report" } else { "" };
     let line = format!("{}: {reason}{served}", if allowed { "allowed" } else { "denied" });
     session.out.value_or_line(&serde_json::json!({ "allowed": allowed, "reason": reason, "acl": acl, "mode": mode }), &line)?;
+    for text in [user, asked.2].into_iter().chain(groups.iter().map(String::as_str)).filter(|text| text.trim() != *text) {
+        note!("'{}' begins or ends with a space, which is part of the name", harmless(text));
+    }
     let covering = || rights.acls.iter().filter(|acl| acl.resource == asked.1 && acl.covers(asked.2));
     if host.is_none() && covering().any(|acl| acl.host != WILDCARD) {
         note!("some ACLs for it depend on the client's address; give one with --host");

@@ -36,7 +36,7 @@ pub(super) fn page(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
     let body = html! {
         (verdict(&health))
         (or_notice(cluster.and_then(|(rows, state)| Ok(html! {
-            (stopping::verdicts(visit, &rows, &rows, &state)) (totals(visit, &rows, &state)) (nodes(visit, &rows)?) (moves(visit, &state)?)
+            (stopping::verdicts(visit, &rows, &rows, &state)) (totals(visit, &rows, &state, health.controller)) (nodes(visit, &rows)?) (moves(visit, &state)?)
         }))))
         @if !health.unwell.is_empty() { (unwell(visit, &health)?) }
         (or_notice(activity.map(|activity| trends::traffic(&activity))))
@@ -71,13 +71,14 @@ fn verdict(health: &Health) -> Markup {
     }
 }
 
-fn totals(visit: &Visit<'_>, rows: &[NodeRow], state: &State) -> Markup {
+/// Metadata name a controller also while there is none, so that comes from health.
+fn totals(visit: &Visit<'_>, rows: &[NodeRow], state: &State, controller: Option<i32>) -> Markup {
     let topics = state.partitions.iter().filter(|p| p.name.1 == 0 && !p.internal).count();
     let stored = rows.iter().filter_map(|row| row.bytes).sum();
     html! {
         (figures(&[
             ("Live nodes", format!("{} of {}", rows.iter().filter(|row| row.state == "live").count(), rows.len())),
-            ("Controller", known(state.controller.map(|id| format!("node {id}")))),
+            ("Controller", controller.map_or_else(|| "none".to_owned(), |id| format!("node {id}"))),
             ("Topics", number(topics as i64)),
             ("Partitions", number(state.partitions.iter().filter(|p| !p.internal).count() as i64)),
             ("Stored, with replicas", at_least(stored, rows.iter().all(|row| row.bytes.is_some()), show_bytes)),

@@ -26,8 +26,14 @@ const COLUMNS: &[Column] = &[
     ("level", "Compatibility"),
 ];
 const VIEWS: &[(&str, &str)] = &[("schema", "Schema"), ("changes", "Changes")];
-const HOW_TO_REGISTER: &str =
-    "Start a node with `--http-listen 127.0.0.1:8081`, and set `schema.registry.url` of a producer to that address.";
+
+fn how_to_register(visit: &Visit<'_>) -> String {
+    let port = match visit.site.options.has_http {
+        true => "set `schema.registry.url` of a producer to this node's `http.listen`",
+        false => "start a node with `--http-listen 127.0.0.1:8081`, and set `schema.registry.url` of a producer to that address",
+    };
+    format!("Run `coreline schema register SUBJECT FILE`. Or {port}.")
+}
 
 impl From<SchemaError> for Trouble {
     fn from(error: SchemaError) -> Trouble {
@@ -82,7 +88,7 @@ pub(super) fn list(visit: &mut Visit<'_>) -> Result<Page, Trouble> {
         (totals)
         .card {
             (filter(visit, "Filter subjects", more))
-            @if is_empty { (empty("No schemas yet", HOW_TO_REGISTER)) }
+            @if is_empty { (empty("No schemas yet", &how_to_register(visit))) }
             @else if all.is_empty() {
                 (empty("No subject has that in its name", "Try fewer letters. Subjects that you may not describe are not listed."))
             } @else { (listing(visit, &mut all)?) }

@@ -20,7 +20,7 @@ pub(super) fn verdicts(visit: &mut Visit<'_>, shown: &[NodeRow], all: &[NodeRow]
                 Ok(harm) => ("bad", format!("Do not stop node {id} yet"), harm),
                 Err(trouble) => ("warn", format!("Cannot tell whether node {id} may stop"), Some(trouble.why)),
             };
-            section.verdict.(tone) { h2 { (title) } @if let Some(why) = why { p { (sentence(&why)) "." } } }
+            section.verdict.(tone).may-stop[tone == "good"] { h2 { (title) } @if let Some(why) = why { p { (sentence(&why)) "." } } }
         }
     }
 }

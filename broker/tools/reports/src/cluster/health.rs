@@ -17,7 +17,12 @@ pub fn look(cluster: &mut Cluster) -> Result<Health, ClientError> {
         let (id, next) = (*node.broker_id, "check that it runs, and that its advertised.listeners lead to it from here");
         let what = match cluster.briefly(|cluster| ask_coreline(cluster, &To::Node(id), ASK_NODE)) {
             Err(_) if health.problems.iter().any(|known| known.what.starts_with(&format!("node {id} cannot work"))) => continue,
-            Err(error) => format!("node {id} does not answer: {error}"),
+            Err(error) => {
+                let what = format!("node {id} does not answer: ");
+                // The broker has said the same.
+                health.unknown.retain(|known| !known.what.starts_with(&what));
+                format!("{what}{error}")
+            }
             Ok(Some((other, _))) if other.cluster_id != described.cluster_id => {
                 format!("another cluster answers at the address of node {id}")
             }

@@ -173,6 +173,7 @@ fn near_the_limit_the_oldest_idle_groups_go_and_no_others() {
         world.commit(group, 0, 4);
         world.rest(8);
     }
+    assert_eq!((world.machine.group_count(), world.machine.groups_and_limit()), (2, (0, 10)), "an alert for idle groups would never end");
     let mut count = 0;
     let mut after = |groups| {
         for _ in 0..groups {
