@@ -318,7 +318,11 @@ impl<D: Disk> Store<D> {
     }
 
     /// The same for the logs that it concerns, by their partition and cleanup policy.
-    pub async fn apply_retention_where(&self, now_ms: i64, concerns: impl Fn(TopicPartition, CleanupPolicy) -> bool) -> StorageResult<RetentionReport> {
+    pub async fn apply_retention_where(
+        &self,
+        now_ms: i64,
+        concerns: impl Fn(TopicPartition, CleanupPolicy) -> bool,
+    ) -> StorageResult<RetentionReport> {
         self.0.cleaner.apply_retention(now_ms, concerns).await
     }
 

@@ -73,7 +73,12 @@ pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [
             pace.steps(STEPS_OF_A_RESOURCE).await;
             let is_left = |image| !deletion::time_left(shard, image, note).is_zero();
             if is_left(&before) && !is_left(&after) {
-                found.push(Loss { topic: shown(note.0), cause: "the new file.delete.delay.ms".to_owned(), is_purged: true, ..Loss::default() });
+                found.push(Loss {
+                    topic: shown(note.0),
+                    cause: "the new file.delete.delay.ms".to_owned(),
+                    is_purged: true,
+                    ..Loss::default()
+                });
             }
         }
         match refusal {

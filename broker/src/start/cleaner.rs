@@ -82,6 +82,7 @@ async fn remove<D: Disk>(shard: Rc<Shard>, store: Stores<D>, removed: Vec<TopicP
 }
 
 /// Tests that write old timestamps put the first round off with `CORELINE_RETENTION_FIRST_MS`, which only a debug build reads.
+/// Its largest value also makes a tighter limit wait for that round.
 fn retention_first_ms() -> i64 {
     let of_test = std::env::var("CORELINE_RETENTION_FIRST_MS").ok().and_then(|ms| ms.parse().ok());
     if cfg!(debug_assertions) { of_test.unwrap_or(RETENTION_FIRST_MS) } else { RETENTION_FIRST_MS }
@@ -93,7 +94,7 @@ async fn retain<D: Disk>(shard: Rc<Shard>, store: Store<D>, partitions: &Partiti
     let take_shortened = |id: TopicPartition| partitions.shortened.borrow_mut().remove(&id);
     // The first round comes early, so that a broker that restarts often also applies retention.
     let mut pause_ms = retention_first_ms();
-    let mut shortenings = if pause_ms > RETENTION_FIRST_MS { i64::MAX - 1 } else { 0 };
+    let mut shortenings = if pause_ms == i64::MAX { i64::MAX - 1 } else { 0 };
     loop {
         let mut left_ms = pause_ms.min(shard.config.effective(&shard.image()).log_retention_check_interval_ms);
         loop {

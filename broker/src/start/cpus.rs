@@ -77,7 +77,8 @@ pub(super) fn allowed() -> Result<Vec<usize>, Fatal> {
         Ok(set) => Ok((0..CpuSet::count()).filter(|cpu| set.is_set(*cpu).unwrap_or(false)).collect()),
         // The kernel refuses a set that is smaller than its possible CPUs. It takes one as an affinity, so the first 1,024 can be used.
         Err(error) => {
-            let [status, online] = ["/proc/thread-self/status", "/sys/devices/system/cpu/online"].map(|path| fs::read_to_string(path).unwrap_or_default());
+            let [status, online] =
+                ["/proc/thread-self/status", "/sys/devices/system/cpu/online"].map(|path| fs::read_to_string(path).unwrap_or_default());
             listed(&status, &online).ok_or_else(|| Fatal::new(format!("cannot read the CPU affinity of this process: {error}")))
         }
     }

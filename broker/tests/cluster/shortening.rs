@@ -75,14 +75,19 @@ fn a_change_that_deletes_says_how_many_and_needs_execute_and_a_harmless_one_does
         ("topic alter t --unset retention.ms", "70 records"),
         ("config unset topic t retention.ms", "70 records"),
         ("config set topic t retention.bytes=1", "270 records"),
-        ("topic alter t --set cleanup.policy=compact", "270 records of topic 't' at once, by compaction"),
-        ("config set broker all log.retention.ms=1d", "40 records of topic 'follows'"),
-        ("config unset broker all log.retention.ms", "40 records of topic 'follows'"),
+        ("topic alter t --set cleanup.policy=compact", "300 records of topic 't' when compaction reaches them"),
+        ("topic alter t --set retention.ms=2m", "270 records of topic 't' at once, and up to 30 more as they expire in the next 5 minutes"),
+        ("config set broker all log.retention.ms=1m", "40 records of topic 'follows' as they expire"),
+        ("topic alter follows --set retention.ms=1d", "40 records of topic 'follows' at once"),
         (one_broker.as_str(), "340 records"),
     ] {
         ran(&cluster, line).fails_with(1, &[said, "nothing was changed", "--execute"]);
         ran(&cluster, &format!("{line} --dry-run")).fails_with(0, &[said]);
     }
+    // These came late, so an inherited retention counts from their arrival.
+    let said =
+        ran(&cluster, "config set broker all log.retention.ms=1d --dry-run").fails_with(0, &["later on, up to 40 records go sooner"]);
+    assert!(!said.contains("--execute"), "{said}");
     assert_eq!(run(&cluster, "config get topic t retention.ms"), "-1\n");
     for line in ["topic alter t --set retention.ms=200d --set retention.bytes=1GiB", "config set broker all log.retention.ms=60d"] {
         assert_eq!(ran(&cluster, line).fails_with(0, &[]), "");
@@ -96,7 +101,7 @@ fn a_change_that_deletes_says_how_many_and_needs_execute_and_a_harmless_one_does
 }
 
 #[test]
-fn a_protected_topic_refuses_every_client_on_every_node_but_only_what_deletes() {
+fn a_protected_topic_refuses_every_client_on_every_node_but_only_what_lets_records_go() {
     let mut cluster = start(3);
     run(&cluster, "config set broker all log.retention.ms=90d");
     run(&cluster, "topic create t -p 6 -r 1 -c delete.protection.enable=true");
@@ -125,10 +130,15 @@ fn a_protected_topic_refuses_every_client_on_every_node_but_only_what_deletes() 
         assert_eq!(ErrorCode::from_code(response.responses[0].error_code), ErrorCode::PolicyViolation);
     }
     // Each of these alone is harmless.
-    let sixty_days = (60 * DAY_MS).to_string();
-    let both = [(BROKER, "", "log.retention.ms", Some(sixty_days.as_str())), (TOPIC, "own", "retention.ms", None)];
+    run(&cluster, "topic create fresh -r 1");
+    let both = [(TOPIC, "fresh", "delete.protection.enable", Some("true")), (BROKER, "", "log.retention.bytes", Some("1000000000"))];
+    run(&cluster, "topic alter t own --unset delete.protection.enable");
     assert_eq!(incremental(&cluster, 0, &both), [ErrorCode::None, ErrorCode::PolicyViolation]);
-    run(&cluster, "topic alter t --set retention.ms=50d");
+    run(&cluster, "topic alter t --set delete.protection.enable=true");
+    for later in ["retention.ms=89d", "cleanup.policy=compact", "segment.ms=1h"] {
+        ran(&cluster, &format!("topic alter t --set {later} --execute")).fails_with(1, &[refused[1]]);
+    }
+    run(&cluster, "topic alter t --set retention.ms=200d --set max.message.bytes=2000000");
     assert_eq!((records(&cluster, "t").len(), records(&cluster, "own").len()), (100, 5));
 
     cluster.kill(&[2]);

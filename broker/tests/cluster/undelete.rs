@@ -5,6 +5,7 @@ use coreline_testkit::client::{Client, text};
 use coreline_testkit::frames::http;
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::transactor::Transactor;
+use coreline_testkit::waiting::wait_until;
 use futures_lite::future::block_on;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetFetchRequest};
@@ -121,27 +122,40 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
 }
 
 #[test]
-fn a_running_group_begins_at_the_first_record_where_it_has_committed_nothing() {
+fn a_running_group_goes_on_where_it_was_also_where_it_has_committed_nothing() {
     let mut cluster = alone();
     run(&cluster, KEEP);
-    run(&cluster, "topic create t -p 2");
-    for group in ["running", "stopped"] {
-        run(&cluster, &format!("group reset {group} --topic t:0 --to 0 --execute"));
-    }
+    run(&cluster, "topic create t -p 3");
+    let write =
+        |cluster: &Cluster, partition: i32, when: &str| run(cluster, &format!("produce t -p {partition} -v a -v b --timestamp {when}"));
+    (0..3).for_each(|partition| drop(write(&cluster, partition, "-1h")));
     let (mut client, address) = (Client::new(&cluster.sockets), cluster.address(0));
-    let join = ConsumerGroupHeartbeatRequest::default().with_group_id(text("running").into()).with_member_id(text("m"));
-    let join = join.with_subscribed_topic_names(Some(vec![text("t").into()])).with_topic_partitions(Some(Vec::new()));
-    assert_eq!(block_on(client.call(&address, 1, &join.with_rebalance_timeout_ms(300_000), PATIENCE)).unwrap().error_code, 0);
-    let mut offset = |group: &str| {
-        let topic = OffsetFetchRequestTopic::default().with_name(text("t").into()).with_partition_indexes(vec![1]);
+    for (group, offset) in [("level", 2), ("behind", 1), ("stopped", 2)] {
+        run(&cluster, &format!("group reset {group} --topic t:0 --to {offset} --execute"));
+        let committed_ms = coreline_cli::now_ms();
+        wait_until("a later millisecond", || coreline_cli::now_ms() > committed_ms);
+        let join = ConsumerGroupHeartbeatRequest::default().with_group_id(text(group).into()).with_member_id(text("m"));
+        let join = join.with_subscribed_topic_names(Some(vec![text("t").into()])).with_topic_partitions(Some(Vec::new()));
+        if group != "stopped" {
+            assert_eq!(block_on(client.call(&address, 1, &join.with_rebalance_timeout_ms(300_000), PATIENCE)).unwrap().error_code, 0);
+        }
+    }
+    let mut offsets = |group: &str| {
+        let topic = OffsetFetchRequestTopic::default().with_name(text("t").into()).with_partition_indexes(vec![1, 2]);
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![topic]));
-        block_on(client.call(&address, 5, &request, PATIENCE)).unwrap().topics[0].partitions[0].committed_offset
+        let answer = block_on(client.call(&address, 5, &request, PATIENCE)).unwrap();
+        Vec::from_iter(answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.committed_offset))
     };
-    assert_eq!(offset("running"), -1);
+    assert_eq!(offsets("level"), [-1, -1]);
+    // The group has not read the first two, and the others come after the return, whatever their timestamps say.
+    write(&cluster, 2, "now");
     run(&cluster, "topic delete t");
     run(&cluster, "topic undelete t");
-    cluster.wait_for("the first record", |_| Some(offset("running")).filter(|offset| *offset == 0).ok_or_else(String::new));
-    assert_eq!(offset("stopped"), -1);
+    write(&cluster, 1, "-2h");
+    cluster.wait_for("its places", |_| {
+        Some(offsets("level")).filter(|found| *found != [2, 2]).map_or(Ok(()), |found| Err(format!("{found:?}")))
+    });
+    assert_eq!([offsets("behind"), offsets("stopped")], [[0, 0], [-1, -1]]);
 }
 
 #[test]
@@ -179,7 +193,8 @@ fn a_node_that_was_away_and_an_open_transaction_lose_nothing() {
     // A shorter time counts for a topic that waits already, and a node that misses its end removes its files later.
     run(&cluster, "topic delete u");
     cluster.stop(2);
-    run(&cluster, "config set broker all log.segment.delete.delay.ms=1");
+    refused(&cluster, "config set broker all log.segment.delete.delay.ms=1", "purges what is kept of topic 'u'");
+    run(&cluster, "config set broker all log.segment.delete.delay.ms=1 --execute");
     wait_until_gone(&mut cluster, &id);
     cluster.spawn(2);
     cluster.wait_until_whole();

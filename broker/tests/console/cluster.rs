@@ -24,6 +24,17 @@ fn one_console_serves_three_nodes_through_the_loss_of_one() {
     assert_eq!(visitor.get("/records?topic=t").values(), ["2", "1", "0"]);
     visitor.get("/topics").is(200, "under-replicated");
     visitor.get("/latency").is(200, &format!("Node {id} is left out"));
+
+    let other = cluster.id(1);
+    cluster.kill(&[1]);
+    let page = cluster.wait_for("the overview to lack a majority", |_| {
+        let page = visitor.get("/").0;
+        if page.contains("the metadata quorum has no leader") { Ok(page) } else { Err(page) }
+    });
+    assert!(
+        page.matches(&format!("node {other} does not answer")).count() <= 1 && page.contains("Controller</dt><dd><bdi>none<"),
+        "{page}"
+    );
 }
 
 #[test]

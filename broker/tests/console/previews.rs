@@ -7,12 +7,16 @@ use crate::CORELINE;
 use crate::browser::{CHROMIUM, PLAYWRIGHT, drive_with};
 use crate::visitor::{Node, SECURED};
 
-static PREVIEWS: Recipe = Recipe { run: &["node", "./previews.js"], ..PLAYWRIGHT };
+pub(crate) static PREVIEWS: Recipe = Recipe { run: &["node", "./previews.js"], ..PLAYWRIGHT };
 
 fn in_browser(case: &str) {
     needs!(CHROMIUM);
     let Some(program) = prepare(&PREVIEWS) else { return };
-    let node = Node::start_in(&[("TZ", "EST5")], &["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]);
+    // No regular round of retention comes within five minutes.
+    let node = Node::start_in(
+        &[("TZ", "EST5"), ("CORELINE_RETENTION_FIRST_MS", "3600000")],
+        &["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"],
+    );
     drive_with(&program, &node.visitor(), &[CORELINE, &node.broker.addr.to_string(), case]);
 }
 
@@ -49,6 +53,31 @@ fn a_retention_that_deletes_is_previewed_and_a_harmless_one_applies_at_once() {
 #[test]
 fn a_trim_of_a_compacted_or_protected_topic_is_refused_at_its_preview() {
     in_browser("refusal");
+}
+
+#[test]
+fn a_protected_topic_refuses_what_would_let_its_records_go_later() {
+    in_browser("protection");
+}
+
+#[test]
+fn a_preview_of_a_retention_says_when_and_is_shown_again_for_one_more_record() {
+    in_browser("expiry");
+}
+
+#[test]
+fn an_undelete_that_deletes_another_topic_says_so_first_also_on_a_phone() {
+    in_browser("replacement");
+}
+
+#[test]
+fn no_preview_form_or_download_goes_over_to_a_new_topic_with_the_name() {
+    in_browser("successor");
+}
+
+#[test]
+fn a_trim_of_many_partitions_counts_all_and_shows_the_command_that_does_the_same() {
+    in_browser("many");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn pages_and_searches_have_each_record_once_and_in_order() {
         assert_eq!(found(&visitor, query), wanted.into_iter().map(value).collect::<Vec<_>>(), "{query}");
     }
     visitor.get("/records/download?topic=t&list=1.0_1.1").is(200, &node.run("consume t -p 1 -o 0 -n 2 --json", ""));
-    visitor.change("trim-topic", "topic=t&offset=-1&confirm=t").is(200, "coreline topic trim t --offset=-1");
+    visitor.change("trim-topic", "topic=t&offset=-1&confirm=t").is(200, "| coreline topic trim t --from-file=-");
     assert_eq!(found(&visitor, ""), [129, 128, 127].map(value));
     visitor.change("produce", "topic=t&partition=0&coding=hex&key=00&value=ff+0d0a&headers=h%3D1").is(200, "offset <bdi>44");
     visitor.change("resend", "topic=t&partition=0&offset=44&target=t&into=1").is(200, "partition <bdi>1");

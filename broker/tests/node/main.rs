@@ -27,6 +27,7 @@ mod old_records;
 mod operator;
 mod process;
 mod producing;
+mod random_settings;
 mod reads;
 mod releases;
 mod requests;

@@ -106,13 +106,18 @@ fn commands_refuse_records_that_a_topics_own_retention_would_delete_at_once() {
 }
 
 #[test]
-fn a_protected_topic_refuses_a_size_that_only_its_active_segment_exceeds() {
+fn a_protected_topic_takes_a_longer_retention_of_its_own_unless_late_records_would_go_sooner() {
     let data = dir();
     let broker = Broker::start(CORELINE, data.path(), &[]);
-    run(&broker, "topic create table -c delete.protection.enable=true").ok();
-    run(&broker, "produce table -v a -v b").ok();
-    run(&broker, "topic alter table --set retention.bytes=1 --execute").fails(1, "up to 2 records");
-    run(&broker, "topic alter table --set retention.bytes=1GiB").ok();
+    run(&broker, "topic create punctual late -c delete.protection.enable=true").ok();
+    run(&broker, "produce punctual -v a -v b").ok();
+    run(&broker, "produce late -v a -v b --timestamp -5d").ok();
+    run(&broker, "topic alter late --set retention.ms=8d --execute").fails_with(1, &["records that came late", "is protected"]);
+    run(&broker, "topic alter punctual --set retention.ms=8d").ok();
+    run(&broker, "topic alter late --set retention.ms=13d").ok();
+    for size in ["1", "1GiB"] {
+        run(&broker, &format!("topic alter punctual --set retention.bytes={size} --execute")).fails(1, "that it would have kept");
+    }
     broker.stop();
 }
 

@@ -31,3 +31,35 @@ fn tables_and_json_lines_become_the_records_that_were_meant() {
     run(r"produce j -f %T,%v\n", &format!("{now},v\n")).fails_with(0, &["lies in 1970"]);
     assert_eq!(run(r"produce j -f %T,%v\n --timestamp now", &format!("{now},v\n")).fails_with(0, &[]), "");
 }
+
+#[test]
+fn what_the_commands_print_and_what_other_tools_write_is_read() {
+    let data = testkit::dir();
+    let broker = Broker::start(CORELINE, data.path(), &["--shards", "1", "--set", "offsets.topic.num.partitions=1"]);
+    let run = |line: &str, input: &str| cli::run(CORELINE, broker.addr, &line.split(' ').collect::<Vec<_>>(), input);
+    run("produce t --create -K :", "a:1\n  \t\nb:2\r\n \r\nc:3\n ").ok();
+    run("offsets commit shop t:0=1", "").ok();
+    run("offsets commit billing t:0=2", "").ok();
+    for printer in ["group describe billing shop", "offsets get -g shop", "group reset shop -o 1", "topic trim t -o 1 --dry-run"] {
+        for printed in [run(printer, "").ok(), run(&format!("{printer} --json"), "").ok()] {
+            assert_eq!(run("group reset shop --from-file - --export", &printed).ok(), "t,0,1\n", "{printed}");
+        }
+    }
+    run("group reset shop --from-file -", "none:0:1\n").fails(1, "topic 'none' does not exist");
+
+    let file = data.path().join("client.properties");
+    for (setting, wanted) in [("none", "1\n2\n3\n"), ("by_duration:P1D", "1\n2\n3\n"), ("latest", "")] {
+        std::fs::write(&file, format!("auto.offset.reset={setting}\nmessage.timeout.ms=0\n")).unwrap();
+        assert_eq!(run(&format!("consume t -e -F {}", file.display()), "").ok(), wanted);
+    }
+    std::fs::write(&file, "clusters=east\neast.bootstrap.servers=127.0.0.1:1\n").unwrap();
+    run(&format!("topic delete t -F {}", file.display()), "").fails(1, "names brokers only under another name");
+
+    let plan = run("topic trim t -o 1 --dry-run --json", "").ok();
+    run("topic delete t", "").ok();
+    run("produce t --create -v x -v y", "").ok();
+    run("topic trim t --from-file -", &plan).fails(1, "the file is of another topic 't'");
+
+    let mut local = cli::command(CORELINE, broker.addr, &["consume", "t", "-e", "-o", "@2026-11-22 10:00 local"]);
+    cli::feed(local.env("TZ", "Europe/Berlinn"), b"").fails(1, "TZ=Europe/Berlinn is not known");
+}

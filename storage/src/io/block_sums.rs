@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Instant;
 
-
 use super::in_flight::{Watched, Work};
 use super::{Chunk, JournalIo, ReadThrottle, page_cache};
 use crate::limits::READ_PIECE_BYTES;

@@ -341,7 +341,8 @@ mod tests {
 
     #[test]
     fn brokers_under_another_name_are_noticed() {
-        let (config, _) = read("clusters=a\na.bootstrap.servers=a:1\nspring.kafka.bootstrap-servers=b\nboostrap.servers=c\n", &[]).expect("read");
+        let (config, _) =
+            read("clusters=a\na.bootstrap.servers=a:1\nspring.kafka.bootstrap-servers=b\nboostrap.servers=c\n", &[]).expect("read");
         assert_eq!((config.text(Key::Brokers), config.other_brokers().len()), (None, 3));
     }
 }

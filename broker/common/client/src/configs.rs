@@ -376,7 +376,9 @@ impl std::fmt::Display for Loss {
             _ if self.is_purged => write!(f, "purges what is kept of {topic} since its deletion")?,
             None if *unknown > 0 => write!(f, "may delete records of {topic}")?,
             None => write!(f, "lets records of {topic} go that it would have kept")?,
-            Some((count, when)) => write!(f, "deletes up to {} of {topic} {when}", coreline_text::figures::count(*count as usize, "record"))?,
+            Some((count, when)) => {
+                write!(f, "deletes up to {} of {topic} {when}", coreline_text::figures::count(*count as usize, "record"))?
+            }
         }
         parts.try_for_each(|(count, when)| write!(f, ", and up to {count} more {when}"))?;
         write!(f, ", by {cause}")?;

@@ -77,7 +77,9 @@ fn local_zone() -> Result<TimeZone, String> {
     let how = "set TZ to a name such as Europe/Berlin, or write the offset, such as +01:00";
     TimeZone::try_system().or_else(|_| match std::env::var_os("TZ").filter(|name| !name.is_empty()) {
         Some(name) => Err(format!("is a local time, but the zone TZ={} is not known here; {how}", name.display())),
-        None if std::fs::symlink_metadata("/etc/localtime").is_ok() => Err(format!("is a local time, but /etc/localtime is no zone; {how}")),
+        None if std::fs::symlink_metadata("/etc/localtime").is_ok() => {
+            Err(format!("is a local time, but /etc/localtime is no zone; {how}"))
+        }
         None => Ok(TimeZone::UTC),
     })
 }

@@ -150,7 +150,11 @@ impl<D: Disk> Node<D> {
         ends.flatten().map(|(topic, ends)| TopicShare::of_ends(topic, &ends)).collect()
     }
 
-    pub(in crate::cluster) async fn losses_of_other(&self, id: BrokerId, parts: Vec<losses::Part>) -> Option<Vec<Option<losses::Forecast>>> {
+    pub(in crate::cluster) async fn losses_of_other(
+        &self,
+        id: BrokerId,
+        parts: Vec<losses::Part>,
+    ) -> Option<Vec<Option<losses::Forecast>>> {
         let reply = self.inquire(&self.image(), id, Inquiry::Losses(parts), losses::COUNTED_WITHIN).await;
         if let Ok(Reply::Losses(counts)) = reply { Some(counts) } else { None }
     }

@@ -108,6 +108,12 @@ async function loss() {
   const overview = await open(`/change/drain-node?node=${drained}`);
   await button(overview, 'Drain node').click();
   await sees(overview, `Node ${drained} is safe to stop`);
+  const verdict = overview.locator('.verdict', { hasText: 'is safe to stop' });
+  const outdated = await verdict.evaluate((shown) => {
+    document.body.classList.add('outdated');
+    return shown instanceof HTMLElement ? shown.innerText + getComputedStyle(shown, '::before').content : '';
+  });
+  assert.match(outdated, /^"This page is out of date/);
   const [balance, groups] = [await open('/balance'), await open('/groups?sort=lag')];
   const state = balance.locator('tr', { hasText: `Node ${victim}` }).locator('.badge').first();
   await state.getByText('live').waitFor();
@@ -124,6 +130,8 @@ async function loss() {
   await groups.goto('/group?group=stuck');
   await sees(groups, `on node ${victim} without a leader`);
   assert.match(await groups.locator('.figures').innerText(), /Behind by\s+not known/);
+  await groups.goto(`/node/settings?node=${victim}`);
+  await sees(groups, 'The node is down');
   await groups.goto('/records?topic=lone');
   await sees(groups, `on node ${victim} without a leader`);
   await sees(groups, 'No record could be read');

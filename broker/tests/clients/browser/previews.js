@@ -81,6 +81,33 @@ async function previewTrim(position) {
   await submit('Preview');
 }
 
+/**
+ * @param {string} setting
+ * @param {string} value
+ */
+async function addSetting(setting, value) {
+  await page.goto('/change/add-setting?topic=t');
+  await field('Setting').fill(setting);
+  await field('Value').fill(value);
+  await submit('Add setting');
+}
+
+function createAnew() {
+  run('topic delete t');
+  run('topic create t -p 1');
+  produce(80);
+}
+
+/**
+ * Whether the link with this name can be reached without scrolling sideways.
+ * @param {string} name
+ */
+async function fitsOnPhone(name) {
+  await page.setViewportSize({ width: 360, height: 800 });
+  const box = await page.getByRole('link', { name, exact: true }).first().boundingBox();
+  return box !== null && box.x >= 0 && box.x + box.width <= 360;
+}
+
 /** @type {Record<string, () => Promise<void>>} */
 const cases = {
   async reset() {
@@ -130,7 +157,10 @@ const cases = {
     assert.deepEqual([all[0], all.length], [first, 6000 - first]);
     await page.goto('/records?topic=t&from=offset&at=-120');
     produce(10);
-    assert.equal((await downloadAll())[0], 5880);
+    const last = await downloadAll();
+    assert.deepEqual([last[0], last.length], [5880, 120]);
+    await page.goto(`/records?topic=t&match=json&q=${encodeURIComponent('timestamp>-30m')}`);
+    await sees('choose Time under Start');
   },
 
   async zone() {
@@ -201,6 +231,114 @@ const cases = {
     await page.getByRole('row', { name: /^delete\.protection\.enable true/ }).waitFor();
     await previewTrim('end');
     await sees('it is protected');
+  },
+
+  async protection() {
+    run('topic create t -p 1 -c delete.protection.enable=true');
+    produce(500);
+    for (const [setting, value] of [['retention.ms', '1m'], ['retention.ms', '6d'], ['cleanup.policy', 'compact']]) {
+      await addSetting(setting, value);
+      await sees('That topic is protected');
+    }
+    run('topic alter t --unset delete.protection.enable');
+    run('topic alter t --set cleanup.policy=compact --set delete.protection.enable=true --execute');
+    await addSetting('max.compaction.lag.ms', '1s');
+    await sees('That topic is protected');
+    await addSetting('max.message.bytes', '2MiB');
+    await sees('t: changed');
+  },
+
+  async expiry() {
+    run('topic create t -p 2 -c retention.ms=-1');
+    produce(300, () => Date.now() - 48 * HOUR);
+    // These expire in four and a half minutes.
+    produce(200, () => Date.now() - 24 * HOUR + 4.5 * MINUTE, 1);
+    await addSetting('retention.ms', '1d');
+    await sees("up to 300 records of topic 't' at once, and up to 200 more as they expire in the next 5 minutes");
+    produce(1, () => Date.now() - 48 * HOUR);
+    await confirm('Add setting');
+    await sees('no longer that of the last preview');
+    await sees('up to 301 records');
+    produce(1, () => Date.now() - 48 * HOUR);
+    await page.getByLabel('Also delete the records').check();
+    await confirm('Add setting');
+    await sees('t: changed');
+    while (starts()[0] === 0) await page.waitForTimeout(100);
+    assert.deepEqual(starts(), [302, 0]);
+    await page.goto('/topic/settings?topic=t');
+    assert.ok((await fitsOnPhone('Edit')) && (await fitsOnPhone('Use default')));
+  },
+
+  async replacement() {
+    run('config set broker all log.segment.delete.delay.ms=1h');
+    run('topic create t -p 1');
+    produce(10);
+    createAnew();
+    await page.goto('/topics/deleted');
+    assert.match(await page.locator('tbody').innerText(), /\d B|KiB/);
+    assert.ok(await fitsOnPhone('Undelete'));
+    await page.getByRole('link', { name: 'Undelete' }).click();
+    await sees('min, until');
+    await page.getByLabel('Delete a topic that has the name now').check();
+    await submit('Undelete topic');
+    await sees("deletes the present topic 't' with up to 80 records (");
+    await sees('brought back under another name for 60 min');
+    assert.deepEqual(column('offsets get t', 'offset'), [80]);
+    await confirm('Undelete topic');
+    await sees('t: undeleted');
+    assert.deepEqual(column('offsets get t', 'offset'), [10]);
+  },
+
+  async successor() {
+    run('topic create t -p 1');
+    produce(50);
+    await previewTrim('end');
+    createAnew();
+    await confirm('Trim topic');
+    await sees('a topic was deleted or created anew');
+    assert.deepEqual([await afterwards(), starts()], [[80], [0]]);
+
+    await page.goto('/change/delete-topic?topic=t');
+    createAnew();
+    await confirm('Delete topic');
+    await sees('was deleted and created anew');
+
+    await page.goto('/records?topic=t');
+    const links = await page.locator('.pager a, .record a').evaluateAll((all) => all.map((link) => link.getAttribute('href') ?? ''));
+    createAnew();
+    assert.ok(links.some((link) => link.startsWith('/records/download')));
+    for (const link of [links[0], ...links.slice(50)]) assert.equal((await page.request.get(link)).status(), 409, link);
+  },
+
+  async many() {
+    run('topic create t -p 60');
+    run('produce t --partitioner round-robin', 'x\n'.repeat(120));
+    await previewTrim('end');
+    await sees('the trim deletes up to 120 records in 60 partitions');
+    assert.equal((await afterwards()).length, 60);
+    await confirm('Trim topic');
+    const command = await page.locator('.done .command code').innerText();
+    produce(5);
+    execFileSync('sh', ['-c', `${command.replace('| coreline', () => '| "$0"')} -b "$1"`, program, brokers], { stdio: 'pipe' });
+    assert.deepEqual(starts(), Array(60).fill(2));
+  },
+
+  /** ../../console/clients.rs has prepared the broker. */
+  async clients() {
+    while (JSON.parse(run('client list --client till --connections --json')).clients.length > 0) await page.waitForTimeout(100);
+    await page.goto('/clients');
+    assert.match(await page.locator('tr', { hasText: 'till' }).innerText(), /alice at/);
+    assert.match(await page.locator('tr', { hasText: 'stranger' }).innerText(), /\(not logged in\) at/);
+    await page.getByRole('link', { name: 'till' }).click();
+    await sees('This client has no open connection');
+    assert.match(await page.locator('tbody').innerText(), /till.*alice at/s);
+    await page.goto('/schemas');
+    await sees('coreline schema register');
+    await page.goto('/change/set-quota?user=alicee&value=1000');
+    await submit('Set quota');
+    await sees('there is no user alicee');
+    await page.goto('/access/check?user=alice&operation=read&resource=topic&name=t+');
+    await sees('begins or ends with a space');
   },
 };
 

@@ -15,7 +15,13 @@ const PUNCTUAL_WITHIN_MS: i64 = 60_000;
 impl<D: Disk> Log<D> {
     /// The start that a round of retention would give the log `ahead_ms` from now, if nothing were appended; `None` if too many indexes
     /// are left to read. A segment with both late and punctual records may stay longer, so the real start is never later.
-    pub async fn start_with(&self, limits: Limits, ages_from_arrival: bool, now_ms: i64, ahead_ms: i64) -> Result<Option<Offset>, StorageError> {
+    pub async fn start_with(
+        &self,
+        limits: Limits,
+        ages_from_arrival: bool,
+        now_ms: i64,
+        ahead_ms: i64,
+    ) -> Result<Option<Offset>, StorageError> {
         let _reading = self.begin_read().await;
         let (log, store) = (self.current(), self.current().store()?);
         let config = LogConfig { retention_ms: limits.ms, retention_bytes: limits.bytes, ages_from_arrival, ..LogConfig::default() };

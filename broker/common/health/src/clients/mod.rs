@@ -96,7 +96,9 @@ pub struct Question {
 impl Question {
     /// Whether it asks for a client of these names.
     pub fn has(&self, user: &str, client_id: &str) -> bool {
-        let is_user = |wanted: &str| wanted == user || wanted.split_once(':').is_some_and(|(kind, name)| kind.eq_ignore_ascii_case("user") && name == user);
+        let is_user = |wanted: &str| {
+            wanted == user || wanted.split_once(':').is_some_and(|(kind, name)| kind.eq_ignore_ascii_case("user") && name == user)
+        };
         let fits = |wanted: &str| wanted.strip_suffix('*').map_or(wanted == client_id, |prefix| client_id.starts_with(prefix));
         self.user.as_deref().is_none_or(is_user) && self.client_id.as_deref().is_none_or(fits)
     }

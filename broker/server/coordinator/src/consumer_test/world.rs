@@ -443,7 +443,8 @@ impl World {
                     for fetched in fetched {
                         let key = (self.clients[who].group.clone(), topic.clone(), fetched.partition);
                         let has_read_topic = self.committed.keys().any(|(group, name, _)| (group, name) == (&key.0, &topic));
-                        let starts = fetched.implied.is_some() && has_read_topic && self.added.contains(&(topic.clone(), fetched.partition));
+                        let starts =
+                            fetched.implied.is_some() && has_read_topic && self.added.contains(&(topic.clone(), fetched.partition));
                         let expected = self.committed.get(&key).copied().unwrap_or(if starts { 0 } else { -1 });
                         assert_eq!(fetched.offset.get(), expected, "the offset of {key:?} went back");
                     }

@@ -50,11 +50,18 @@ pub(super) fn is_deletion(partition: i32, value: &OffsetValue) -> bool {
 pub(super) fn deletions(ctx: &Context<'_>, (group, topic): (&str, &str), stored: &Stored, deleted: &BTreeSet<i32>) -> Vec<Record> {
     let Some((id, count)) = ctx.cluster.topic(topic) else { return Vec::new() };
     let staying = stored.iter().filter(|(partition, value)| !deleted.contains(partition) && is_place_in(value, id)).map(|(_, value)| value);
-    let Some(model) = staying.max_by_key(|value| (value.interruption.is_some(), value.first_partitions.is_some())) else { return Vec::new() };
+    let Some(model) = staying.max_by_key(|value| (value.interruption.is_some(), value.first_partitions.is_some())) else {
+        return Vec::new();
+    };
     let (offset, leader_epoch, commit_timestamp_ms) = (Offset::NONE, LeaderEpoch::NONE, ctx.now.wall_ms);
     let interruption = model.interruption.map(|one| Interruption { backlog_from: Offset::NONE, ..one });
     let none = OffsetValue { offset, leader_epoch, metadata: String::new(), commit_timestamp_ms, interruption, ..model.clone() };
-    let record = |partition: &i32| Record::Offset { group: group.to_owned(), topic: topic.to_owned(), partition: *partition, value: Some(none.clone()) };
+    let record = |partition: &i32| Record::Offset {
+        group: group.to_owned(),
+        topic: topic.to_owned(),
+        partition: *partition,
+        value: Some(none.clone()),
+    };
     deleted.iter().filter(|partition| (0..count).contains(*partition) && is_deletion(**partition, &none)).map(record).collect()
 }
 

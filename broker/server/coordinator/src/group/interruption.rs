@@ -30,14 +30,17 @@ impl Slot {
         let assigned_ms = assigned_ms.filter(|ms| *ms > 0);
         // A commit since then shows that the record before it was read. An earlier one shows only that its own record was not.
         let is_recent = assigned_ms.is_some_and(|ms| value.commit_timestamp_ms > ms);
-        let backlog_from = if is_recent || value.offset < Offset::ZERO { value.offset } else { Offset::new(value.offset.get().saturating_add(1)) };
+        let backlog_from =
+            if is_recent || value.offset < Offset::ZERO { value.offset } else { Offset::new(value.offset.get().saturating_add(1)) };
         Interruption { since_ms: assigned_ms.unwrap_or(value.commit_timestamp_ms), backlog_from }
     }
 }
 
 /// What the offsets of a group tell about its place in the other partitions of this topic.
 pub(super) fn resumption(stored: &Stored, id: TopicId) -> Option<Resumption> {
-    let all = || stored.iter().filter(|(_, value)| is_place_in(value, id)).filter_map(|(partition, value)| Some((*partition, value.interruption?)));
+    let all = || {
+        stored.iter().filter(|(_, value)| is_place_in(value, id)).filter_map(|(partition, value)| Some((*partition, value.interruption?)))
+    };
     let since_ms = all().map(|(_, one)| one.since_ms).max()?;
     let mut backlogs = Vec::from_iter(all().map(|(partition, one)| (partition, one.backlog_from)).filter(|(_, from)| *from > Offset::ZERO));
     backlogs.sort_unstable_by_key(|(partition, from)| (*from, *partition));

@@ -55,7 +55,8 @@ impl Slot {
         let known = after_moves.as_ref().or_else(|| self.image.offsets.get(&request.group_id));
         // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
         let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id) && !ctx.cluster.is_kept(value.topic_id);
-        let resumption = |name: &str, stored| ctx.cluster.topic(name).and_then(|(id, count)| Some((Arc::new(resumption(stored, id)?), 0..count)));
+        let resumption =
+            |name: &str, stored| ctx.cluster.topic(name).and_then(|(id, count)| Some((Arc::new(resumption(stored, id)?), 0..count)));
         let of_topic = |name: &str, wanted: Vec<i32>| {
             let Some(stored) = known.and_then(|topics| topics.get(name)) else {
                 return wanted.into_iter().map(FetchedOffset::none).collect();

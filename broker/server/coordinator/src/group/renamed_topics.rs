@@ -34,7 +34,8 @@ impl Slot {
     /// The offset as it belongs under the present name of its topic, with that name.
     fn moved<'a>(&self, cluster: &'a Cluster, group: &str, stored_as: &str, value: &OffsetValue) -> Option<(&'a str, OffsetValue)> {
         let (name, topic_id) = cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms)?;
-        let interruption = value.interruption.or_else(|| self.has_subscriber(group, former_name(name)).then(|| self.interruption(group, value)));
+        let interruption =
+            value.interruption.or_else(|| self.has_subscriber(group, former_name(name)).then(|| self.interruption(group, value)));
         Some((name, OffsetValue { topic_id, interruption, ..value.clone() }))
     }
 

@@ -65,7 +65,8 @@ impl Slot {
                 let is_read = group.reads(&self.image, id, topic);
                 // The place in an added partition is its first record, and would go with the last offset in the topic.
                 let has_unread = !is_read && added(ctx.cluster, topic, partitions).any(|partition| !partitions.contains_key(&partition));
-                let (deletions, offsets): (Vec<_>, Vec<_>) = partitions.iter().partition(|(partition, value)| is_deletion(**partition, value));
+                let (deletions, offsets): (Vec<_>, Vec<_>) =
+                    partitions.iter().partition(|(partition, value)| is_deletion(**partition, value));
                 let expired_before = expired.len();
                 for &(partition, value) in &offsets {
                     let key = (topic.as_str(), *partition);

@@ -307,4 +307,11 @@ mod tests {
             assert!(include_str!("../../../../docs/operate/monitoring.md").contains(&format!("`{stage}`")), "{stage}");
         }
     }
+
+    #[test]
+    fn the_unfinished_interval_has_nothing_of_the_one_before() {
+        let (at_ms, window) = (100 * INTERVAL_MS, |until_ms| Window { last_ms: INTERVAL_MS, until_ms });
+        let from_ms = |until_ms| History::default().sum(window(until_ms), 1, at_ms + 1_000).from_ms;
+        assert_eq!([Some(at_ms + INTERVAL_MS), Some(at_ms), None].map(from_ms), [at_ms, at_ms - INTERVAL_MS, at_ms - INTERVAL_MS]);
+    }
 }

@@ -265,8 +265,8 @@ fn read_piece(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>) -> 
 mod tests {
     use super::*;
     use coreline_storage::io::page_cache::is_resident;
-    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
     use futures_lite::future::block_on;
+    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
     use std::io::Write;
     use std::os::fd::OwnedFd;
 

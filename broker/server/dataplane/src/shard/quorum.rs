@@ -23,7 +23,11 @@ pub trait QuorumSource {
     /// The high watermarks of the partitions that the other nodes lead, as far as they answer.
     fn ends(&self) -> LocalBoxFuture<'_, Vec<TopicShare>>;
     /// The records that another node's partitions would lose by a change of settings; `None` if it does not answer.
-    fn losses(&self, node: BrokerId, parts: Vec<super::topic::losses::Part>) -> LocalBoxFuture<'_, Option<Vec<Option<super::topic::losses::Forecast>>>>;
+    fn losses(
+        &self,
+        node: BrokerId,
+        parts: Vec<super::topic::losses::Part>,
+    ) -> LocalBoxFuture<'_, Option<Vec<Option<super::topic::losses::Forecast>>>>;
     /// The status of the controller's balancer; `None` if the controller does not answer.
     fn balance(&self) -> LocalBoxFuture<'_, Option<Status>>;
     /// Why an orchestrator must not count on this node now, if it must not.

@@ -279,7 +279,8 @@ impl Default for ConfigBuilder {
 impl ConfigBuilder {
     /// All defaults.
     pub fn new() -> ConfigBuilder {
-        let entries = BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default, placeholder: None }).collect();
+        let entries =
+            BROKER_KEYS.iter().map(|key| Entry { value: key.default_value(), source: Source::Default, placeholder: None }).collect();
         ConfigBuilder {
             entries,
             listener_entries: Vec::new(),
@@ -472,7 +473,8 @@ impl ConfigBuilder {
         }
         let listener_settings = per_listener::settings(&client_listeners, &values, &self.listener_entries);
         let (entries, listener_entries) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.listener_entries));
-        let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, notes };
+        let providers = std::mem::take(&mut self.providers);
+        let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, providers, notes };
         config.offer_kerberos_by_default();
         config.notes.extend(sasl::notes(&config).into_iter().chain(kerberos::notes(&config)));
         config.notes.extend(mistakes::shown_passwords(&config).into_iter().chain(exposure::note(&config)));

@@ -110,7 +110,8 @@ impl Shortening {
         };
         let hastener = (0..).zip(HASTENERS).find(|(_, (_, removal, measure))| applies(*removal) && measure(is) < measure(was));
         let hastener = hastener.map(|(place, _)| place);
-        let compaction = Compaction { lag_ms: is.min_compaction_lag_ms, former_lag_ms: was.is_compacted().then_some(was.min_compaction_lag_ms) };
+        let compaction =
+            Compaction { lag_ms: is.min_compaction_lag_ms, former_lag_ms: was.is_compacted().then_some(was.min_compaction_lag_ms) };
         let retention_bytes = tighter(was.retention_bytes, is.retention_bytes);
         let shortening = Shortening {
             retention_ms,
@@ -151,7 +152,9 @@ impl Shortening {
         let causes = [
             self.retention_ms.map(|ms| format!("retention.ms={ms}{late}")),
             self.retention_bytes.map(|bytes| format!("retention.bytes={bytes}")),
-            self.compaction.filter(|new| new.reaches_further()).map(|_| "compaction, which keeps only the last record of each key".to_owned()),
+            self.compaction
+                .filter(|new| new.reaches_further())
+                .map(|_| "compaction, which keeps only the last record of each key".to_owned()),
             self.drops_tier.then(|| format!("{ENABLE_KEY}=false")),
             self.hastener.and_then(|place| HASTENERS.get(usize::from(place))).map(|(name, ..)| format!("the new {name}")),
         ];

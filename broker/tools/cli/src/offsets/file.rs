@@ -58,7 +58,10 @@ pub(crate) fn read(text: &str, group: &str) -> Result<Offsets, String> {
         for (title, text) in &row.doubts {
             if let Some(other) = doubts.insert(title, text).filter(|other| *other != text) {
                 let how = "name it GROUP if these are groups, or else NOTE";
-                return Err(format!("{}: '{title}' is '{text}' here and '{other}' before, and may say whose offset this is; {how}", row.at));
+                return Err(format!(
+                    "{}: '{title}' is '{text}' here and '{other}' before, and may say whose offset this is; {how}",
+                    row.at
+                ));
             }
         }
         let (Some(offset), Row { topic, partition, .. }) = (row.offset, row) else { continue };
@@ -127,7 +130,8 @@ fn of_table(text: &str) -> Result<Found, String> {
     let is_row = |line: &str| !line.is_empty() && !line.starts_with("sep=") && !is_message(line);
     let is_comment = |line: &str| line.starts_with('#') && !line[1..].starts_with([',', ';', '\t']);
     let lines = Vec::from_iter((1..).zip(text.lines()).filter(|(_, line)| is_row(line.trim()) && !is_comment(line.trim())));
-    let has_titles = lines.iter().filter(|(_, line)| heading(line).is_none()).take(TITLE_ROWS_MAX).any(|(_, line)| Titles::of(line).is_some());
+    let has_titles =
+        lines.iter().filter(|(_, line)| heading(line).is_none()).take(TITLE_ROWS_MAX).any(|(_, line)| Titles::of(line).is_some());
     // `kafka-get-offsets.sh` prints TOPIC:PARTITION:OFFSET.
     let first = lines.first().map_or("", |(_, line)| line.trim());
     let plain_separator = separator(first).or(Some(':').filter(|_| first.matches(':').count() == 2 && !first.contains(' ')));
@@ -210,7 +214,8 @@ fn collect(value: &Value, (outer, path): (&[Cell<'_>], &str), found: &mut Found)
     let own = plain.iter().zip(&columns).zip(&texts).map(|(((title, _), column), text)| Cell { column: *column, title, text });
     let mut cells = Vec::from_iter(own.chain(outer.iter().copied()));
     let has = |kinds: &[Column]| columns.iter().any(|column| kinds.contains(column));
-    let needed = [("topic", has(&[Column::Topic])), ("partition", has(&[Column::Partition])), ("offset", has(&[Column::Offset, Column::Planned]))];
+    let needed =
+        [("topic", has(&[Column::Topic])), ("partition", has(&[Column::Partition])), ("offset", has(&[Column::Offset, Column::Planned]))];
     let number = found.rows.len() + 1;
     match Vec::from_iter(needed.into_iter().filter(|(_, is_there)| !is_there))[..] {
         [] => {
@@ -223,7 +228,9 @@ fn collect(value: &Value, (outer, path): (&[Cell<'_>], &str), found: &mut Found)
         _ => {
             let topic = cells.iter().find(|cell| cell.column == Column::Topic).map(|cell| cell.text);
             cells.retain(|cell| matches!(cell.column, Column::Group | Column::Unknown) && Some(cell.text) != topic);
-            found.groups.extend(cells.iter().filter(|cell| cell.column == Column::Group && !cell.text.is_empty()).map(|cell| cell.text.to_owned()));
+            found
+                .groups
+                .extend(cells.iter().filter(|cell| cell.column == Column::Group && !cell.text.is_empty()).map(|cell| cell.text.to_owned()));
             nested.into_iter().try_for_each(|(name, value)| {
                 let is_topic = value.as_array().is_some_and(|all| all.iter().all(|one| one["topic"] == **name));
                 collect(value, (&cells, &if is_topic { path.to_owned() } else { format!("{path}/{name}") }), found)

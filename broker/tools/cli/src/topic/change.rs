@@ -351,7 +351,15 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Re
     let topic_id = topics.first().map(|topic| TopicId(topic.id.into_bytes()).to_string()).unwrap_or_default();
     let row = |(p, b): (&Partition, &range::Bounds)| {
         let start = starts.get(p).copied().unwrap_or(b.start);
-        TrimRow { topic: p.0.clone(), topic_id: topic_id.clone(), partition: p.1, before: b.start, start, end: b.end, records: start - b.start }
+        TrimRow {
+            topic: p.0.clone(),
+            topic_id: topic_id.clone(),
+            partition: p.1,
+            before: b.start,
+            start,
+            end: b.end,
+            records: start - b.start,
+        }
     };
     let rows: Vec<TrimRow> = bounds.iter().map(row).collect();
     session.out.rows(&rows)?;

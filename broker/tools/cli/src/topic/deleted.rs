@@ -80,14 +80,20 @@ fn announce_replacement(cluster: &mut Cluster, name: &str) -> Result<Option<Dele
     let settings = rows::describe(cluster, &Resource::Topic(name.to_owned()), None).unwrap_or_default();
     let setting = |name: &str| settings.iter().find(|row| row.name == name)?.value.as_deref();
     if setting("delete.protection.enable") == Some("true") {
-        return Err(format!("the present topic '{name}' is protected; first run `coreline topic alter {name} --unset delete.protection.enable`"));
+        return Err(format!(
+            "the present topic '{name}' is protected; first run `coreline topic alter {name} --unset delete.protection.enable`"
+        ));
     }
     let led = Vec::from_iter(present.partitions.iter().filter(|one| one.leader >= 0).map(|one| (name.to_owned(), one.index)));
     let (bounds, _) = reachable_bounds(cluster, &led, false).unwrap_or_default();
     let records = bounds.values().map(|log| log.end.abs_diff(log.start)).sum();
     let unknown_partitions = (present.partitions.len() - bounds.len()) as u64;
     let size = sizes(cluster, &led).ok().map(|all| format!(" ({})", show_bytes(all.values().sum()))).unwrap_or_default();
-    let uncounted = if unknown_partitions > 0 { format!(", and the records of {unknown_partitions} partitions that do not answer") } else { String::new() };
+    let uncounted = if unknown_partitions > 0 {
+        format!(", and the records of {unknown_partitions} partitions that do not answer")
+    } else {
+        String::new()
+    };
     let way_back = match setting("file.delete.delay.ms").and_then(|ms| ms.parse().ok()) {
         Some(0) => "It cannot be brought back".to_owned(),
         delay_ms => {
@@ -95,7 +101,11 @@ fn announce_replacement(cluster: &mut Cluster, name: &str) -> Result<Option<Dele
             format!("It can be brought back under another name for {delay}, and is then purged")
         }
     };
-    note!("this deletes the present topic '{}' with up to {}{size}{uncounted}. {way_back}", harmless(name), count(records as usize, "record"));
+    note!(
+        "this deletes the present topic '{}' with up to {}{size}{uncounted}. {way_back}",
+        harmless(name),
+        count(records as usize, "record")
+    );
     Ok(Some(Deletion { records, at_once: records, later: 0, unknown_partitions, topics: 1 }))
 }
 

@@ -215,7 +215,8 @@ fn time_left(visit: &mut Visit<'_>) -> Vec<(&'static str, String)> {
     let params = visit.params;
     let Some(mut kept) = visit.kafka().ok().and_then(|client| topic::kept(client).ok()) else { return Vec::new() };
     kept.retain(|topic| topic.name == params.get("topic") && (!params.has("id") || topic.id.to_string() == params.get("id")));
-    let left = |ms: i64| format!("{}, until {} UTC", duration(ms), time(now_ms().saturating_add(ms) / 1_000 * 1_000).trim_end_matches(".000"));
+    let left =
+        |ms: i64| format!("{}, until {} UTC", duration(ms), time(now_ms().saturating_add(ms) / 1_000 * 1_000).trim_end_matches(".000"));
     vec![("Time left", kept.iter().map(|topic| topic.left_ms).min().map_or_else(|| "none: it is not kept".to_owned(), left))]
 }
 

@@ -8,8 +8,8 @@ use coreline_reports::embed::{Fetched, Partition, Topic, show_bytes, write_json}
 use coreline_schema::json::is_valid;
 use maud::{Markup, html};
 
-use super::{explanation, schemas, topics};
 use super::topics::ID_FIELD;
+use super::{explanation, schemas, topics};
 use crate::layout::{Page, Section};
 use crate::limits::{ROWS, VALUE_BYTES_SHOWN};
 use crate::outlet::Download;

@@ -78,5 +78,8 @@ fn scope(params: &Params) -> String {
 /// Whether a search such as `timestamp>-30m` may mean the time of the records themselves.
 pub(super) fn compares_a_time(query: &str) -> bool {
     let field = |before: &str| before.trim_end().rsplit(|c: char| !c.is_alphanumeric()).next().map(str::to_lowercase);
-    query.match_indices(['<', '>']).filter_map(|(at, _)| field(&query[..at])).any(|name| ["timestamp", "time", "ts", "date"].contains(&&*name))
+    query
+        .match_indices(['<', '>'])
+        .filter_map(|(at, _)| field(&query[..at]))
+        .any(|name| ["timestamp", "time", "ts", "date"].contains(&&*name))
 }

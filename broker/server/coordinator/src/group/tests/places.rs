@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, ClusterChange};
 use crate::group::record::Record;
 use crate::group::{Action, Event, GroupEvent, Timer};
 use crate::machine::{LogRecord, Machine, Token};
-use crate::messages::{GroupRequest, GroupResponse, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit};
+use crate::messages::{GroupRequest, GroupResponse, OffsetCommit, OffsetDelete, OffsetFetch, PartitionCommit, TopicCommit};
 use crate::{GroupConfig, GroupCoordinator, Now};
 
 const ID: TopicId = TopicId([1; 16]);
@@ -124,6 +124,24 @@ fn only_partitions_that_came_after_the_first_offset_start_at_their_first_record(
     world.commit("early", 2, 9);
     world.fail_over(4);
     assert_eq!(["early", "late", "new"].map(|group| world.offsets(group)), [[6, -1, 9, 0], [7, -1, -1, 0], [-1; 4]]);
+}
+
+#[test]
+fn an_offset_that_is_deleted_in_an_added_partition_is_none_for_as_long_as_the_others_last() {
+    let mut world = World::new(GroupConfig::default(), 1);
+    world.commit("g", 0, 5);
+    world.grow(4);
+    world.commit("g", 1, 7);
+    world.send(GroupRequest::DeleteOffsets(OffsetDelete { group_id: "g".into(), topics: vec![("t".into(), vec![1, 2])] }));
+    world.fail_over(4);
+    world.rest(8);
+    assert_eq!(world.offsets("g"), [5, -1, -1, 0]);
+    let all = OffsetFetch { group_id: "g".into(), member_epoch: -1, ..Default::default() };
+    let Some(GroupResponse::Fetch(listed)) = world.send(GroupRequest::Fetch(all)) else { panic!("no answer") };
+    assert_eq!(Vec::from_iter(listed.topics[0].1.iter().map(|fetched| fetched.partition)), [0, 3]);
+    world.send(GroupRequest::DeleteOffsets(OffsetDelete { group_id: "g".into(), topics: vec![("t".into(), vec![0])] }));
+    world.rest(8);
+    assert_eq!((world.offsets("g"), world.machine.group_count()), (vec![-1; 4], 0));
 }
 
 #[test]

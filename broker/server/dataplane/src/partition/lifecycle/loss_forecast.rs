@@ -70,7 +70,9 @@ async fn loss<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, que
     let start_after = async |ahead_ms: i64| {
         let local = log.start_with(limits, from_arrival, now_ms, ahead_ms).await.ok()??;
         match keeps_tier {
-            true => partition.tier_start_with(partitions.tiering.get()?, (limits, from_arrival), now_ms.saturating_add(ahead_ms), local).await,
+            true => {
+                partition.tier_start_with(partitions.tiering.get()?, (limits, from_arrival), now_ms.saturating_add(ahead_ms), local).await
+            }
             false => Some(local),
         }
     };
@@ -97,7 +99,12 @@ async fn loss<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartition, que
         () if keeps_tier => between(kept_soon, start_after(partition.config().log.retention_ms).await?),
         () => log.outlasting(limits.ms, now_ms).await.ok()?.saturating_sub(between(start, kept_soon)),
     };
-    Some(Forecast { at_once: between(start, kept_now), expiring: between(kept_now, kept_soon), compacted, later: sooner.saturating_sub(compacted) })
+    Some(Forecast {
+        at_once: between(start, kept_now),
+        expiring: between(kept_now, kept_soon),
+        compacted,
+        later: sooner.saturating_sub(compacted),
+    })
 }
 
 /// The records from `from` on that compaction may remove by `then_ms`, unless the change gives it nothing new to do.

@@ -32,7 +32,8 @@ pub async fn fill_in(shard: &Rc<Shard>, answer: &mut FetchAnswer) {
     let (image, deadline, mut open) = (shard.image(), time::now() + STARTS_WITHIN, Vec::new());
     for (name, offsets) in &mut answer.topics {
         let Some(topic) = image.topic_id(name) else { continue };
-        let resumed = |offset: &FetchedOffset| if let Implied::Resumed(place) = offset.implied.as_ref()? { Some(Arc::clone(place)) } else { None };
+        let resumed =
+            |offset: &FetchedOffset| if let Implied::Resumed(place) = offset.implied.as_ref()? { Some(Arc::clone(place)) } else { None };
         let was_behind = match offsets.iter().find_map(resumed) {
             Some(place) => Box::pin(was_behind(shard, topic, &place, deadline)).await,
             None => false,

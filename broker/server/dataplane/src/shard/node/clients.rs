@@ -69,7 +69,8 @@ impl Gathered {
         // An id often names its topic. A client that shows no topic here may use hidden ones on another node, so it is left out too.
         let is_shown = |row: &&Row| {
             let refused_for = row.last_error.iter().filter_map(|error| error.topic.clone());
-            row.who.user == self.asker.1 || refused_for.chain(row.topics.iter().copied().map(TopicRef::Id)).any(|topic| seen(&topic).is_some())
+            row.who.user == self.asker.1
+                || refused_for.chain(row.topics.iter().copied().map(TopicRef::Id)).any(|topic| seen(&topic).is_some())
         };
         let all = shards.iter().flatten().flat_map(|shard| shard.rows.iter().flatten()).take_while(|_| answer.hides_clients);
         let shown = BTreeSet::from_iter(all.filter(is_shown).map(|row| row.who.clone()));
