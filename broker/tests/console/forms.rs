@@ -74,9 +74,9 @@ fn times_and_sizes_are_taken_as_they_are_shown() {
     visitor.change("set-setting", "topic=t&setting=retention.bytes&value=1.5+GiB").is(200, "1610612736");
     visitor.change("set-setting", "topic=t&setting=retention.ms&value=2GiB").is(400, "is not a time");
     visitor.change("set-quota", "user=a&value=2.0+MiB%2Fs").is(200, "value=2097152");
+    node.run("config set topic t segment.ms=36h", "");
     visitor.change("add-setting", "topic=t&setting=delete.protection.enable&value=true").is(200, "changed");
     visitor.change("delete-topic", "topic=t&confirm=t").is(400, "delete.protection.enable");
-    node.run("config set topic t segment.ms=36h", "");
     assert_eq!(
         ["retention.ms", "segment.ms"].map(|name| node.run(&format!("config get topic t {name}"), "")),
         ["259200000\n", "129600000\n"]

@@ -3,7 +3,6 @@
 mod reset;
 pub(crate) mod show;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -11,7 +10,6 @@ use coreline_text::text_file;
 use coreline_wire::ErrorCode;
 
 use self::reset::Target;
-use crate::client::Partition;
 use crate::failure::Failure;
 use crate::offsets::file;
 use crate::outcome::{AT_ONCE, Outcome, in_steps, report};
