@@ -27,6 +27,7 @@ mod operator;
 mod package;
 mod process;
 mod producing;
+mod random_settings;
 mod reads;
 mod requests;
 mod retention;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coreline_text::figures::count;
 use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -246,18 +247,22 @@ pub(crate) fn add_partitions(session: &mut Session, args: &AddArgs) -> Result<()
 #[derive(Serialize)]
 struct TrimRow {
     topic: String,
+    /// A file of these rows trims no later topic with the name.
+    topic_id: String,
     partition: i32,
     /// First offset before the change.
     before: i64,
     /// First offset after the change.
     start: i64,
     end: i64,
+    /// At most so many go.
+    records: i64,
 }
 
 impl Row for TrimRow {
-    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "START", "END"];
+    const HEAD: &'static [&'static str] = &["TOPIC", "PARTITION", "BEFORE", "START", "END", "RECORDS"];
     fn cells(&self) -> Vec<String> {
-        cells![self.topic, self.partition, self.before, self.start, self.end]
+        cells![self.topic, self.partition, self.before, self.start, self.end, self.records]
     }
 }
 
@@ -265,7 +270,7 @@ impl Row for TrimRow {
 pub(crate) enum Before {
     /// The same kind of position in all partitions, or in these.
     Point(Point, Option<Vec<i32>>),
-    Offsets(BTreeMap<Partition, i64>),
+    File(crate::offsets::file::Offsets),
 }
 
 /// The setting for which brokers refuse a trim; they do not name it. `None` also if the user may not see the settings.
@@ -287,19 +292,21 @@ fn obstacle(session: &mut Session, topic: &str) -> Option<Failure> {
 /// Deletes records before a position.
 pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Result<(), Failure> {
     let topics = session.cluster.topics(std::slice::from_ref(&args.topic), false)?;
-    let only = match &before {
-        Before::Point(_, only) => only.clone(),
-        Before::Offsets(offsets) => match offsets.keys().find(|(topic, _)| *topic != args.topic) {
-            Some((other, _)) => return Err(Failure::Usage(format!("the file has offsets of another topic, '{other}'"))),
-            None => Some(offsets.keys().map(|(_, index)| *index).collect()),
-        },
+    let (point, only, mut targets) = match before {
+        Before::Point(point, only) => (Some(point), only, BTreeMap::new()),
+        Before::File(file) => {
+            let offsets = file.checked(&mut session.cluster)?;
+            (None, Some(offsets.keys().map(|(_, index)| *index).collect()), offsets)
+        }
     };
+    if let Some((other, _)) = targets.keys().find(|(topic, _)| *topic != args.topic) {
+        return Err(Failure::Usage(format!("the file has offsets of another topic, '{other}'")));
+    }
     let partitions = crate::choose_partitions(&topics, only.as_deref())?;
     let bounds = range::bounds(&mut session.cluster, &partitions, false)?;
-    let mut targets = match before {
-        Before::Point(point, _) => range::resolve(&mut session.cluster, point, &bounds, false)?,
-        Before::Offsets(offsets) => offsets,
-    };
+    if let Some(point) = point {
+        targets = range::resolve(&mut session.cluster, point, &bounds, false)?;
+    }
     // Skip partitions that already begin at or after the position.
     targets.retain(|p, offset| bounds.get(p).is_none_or(|b| *offset > b.start));
     if let Some((p, offset)) = targets.iter().find(|(p, offset)| bounds.get(*p).is_some_and(|b| **offset > b.end)) {
@@ -341,13 +348,23 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Re
         }
         trimmed?;
     }
-    let row = |(p, b): (&Partition, &range::Bounds)| TrimRow {
-        topic: p.0.clone(),
-        partition: p.1,
-        before: b.start,
-        start: starts.get(p).copied().unwrap_or(b.start),
-        end: b.end,
+    let topic_id = topics.first().map(|topic| TopicId(topic.id.into_bytes()).to_string()).unwrap_or_default();
+    let row = |(p, b): (&Partition, &range::Bounds)| {
+        let start = starts.get(p).copied().unwrap_or(b.start);
+        TrimRow {
+            topic: p.0.clone(),
+            topic_id: topic_id.clone(),
+            partition: p.1,
+            before: b.start,
+            start,
+            end: b.end,
+            records: start - b.start,
+        }
     };
     let rows: Vec<TrimRow> = bounds.iter().map(row).collect();
-    session.out.rows(&rows)
+    session.out.rows(&rows)?;
+    let records = count(rows.iter().map(|row| row.records.max(0) as usize).sum(), "record");
+    let partitions = count(rows.iter().filter(|row| row.records > 0).count(), "partition");
+    note!("the trim {} up to {records} in {partitions}", if args.dry_run { "deletes" } else { "has deleted" });
+    Ok(())
 }

@@ -26,7 +26,7 @@ pub(crate) enum TopicCommand {
     List(ListArgs),
     /// Show settings and partitions of topics, with leaders and offsets.
     Describe(DescribeArgs),
-    /// Change the settings of topics. A change that deletes records at once says how many, and needs --execute.
+    /// Change the settings of topics. A change that deletes records says how many and when, and needs --execute.
     Alter(AlterArgs),
     /// Delete topics with all their records. They can be brought back for file.delete.delay.ms, a minute by default.
     Delete(DeleteArgs),
@@ -250,7 +250,7 @@ pub(crate) fn run(args: &Invocation<TopicCommand>) -> Result<(), Failure> {
         TopicCommand::Trim(trim) => {
             let only = trim.partitions.as_deref().map(crate::partition_list).transpose().map_err(Failure::Usage)?;
             let before = match &trim.from_file {
-                Some(path) => Before::Offsets(crate::group::offsets_of(path, "")?),
+                Some(path) => Before::File(crate::group::offsets_of(path, "")?),
                 None => Before::Point(crate::range::point(trim.offset.as_deref().unwrap_or_default())?, only),
             };
             change::trim(&mut args.remote.open()?, trim, before)
