@@ -4,7 +4,7 @@
 //! B B), which show how much a target differs from itself. Each block is a separate run: the server is started on an empty directory,
 //! warmed up, measured and stopped. With `keep` both servers are started once and get load until they no longer get faster; the one that is
 //! not measured is stopped with SIGSTOP, so that a JVM is warm in every block. A block that is invalid only because the load generator was
-//! late is repeated a few times, and the result reports it. Nothing that a server did is repeated.
+//! late is repeated a few times, and the result reports it. Nothing that a server did is repeated, so neither is a block with a stall.
 
 mod course;
 mod floor;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::adapter::Server;
-use crate::conclusion::Pool;
+use crate::conclusion::{Pool, STALL_S_MIN, longest_stall_s};
 use crate::cost::HostCounts;
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
@@ -38,8 +38,8 @@ use crate::run::session::{self, Around};
 use crate::scenario::{Preload, Scenario};
 use crate::slo;
 use crate::stages::StageReport;
-use crate::stats::Better;
 use crate::stats::latency::Latency;
+use crate::stats::{Better, Winner};
 
 pub use levels::parse_levels;
 pub use order::blocks;
@@ -209,7 +209,9 @@ impl InTurns<'_> {
                 None => self.one(scenario, block.side)?,
                 Some(objective) => self.highest_rate(scenario, objective, block.side, collected)?,
             };
-            let again = attempt < self.plan.repeat_late && is_only_late(&result.verdict);
+            // The burst after a stall of the server can make the load generator late.
+            let has_stalled = !plans_stalls(scenario) && longest_stall_s(&result).is_some_and(|seconds| seconds >= STALL_S_MIN);
+            let again = attempt < self.plan.repeat_late && is_only_late(&result.verdict) && !has_stalled;
             let died = result.target.died.clone().filter(|_| self.keep.is_some());
             if let Some(objective) = self.plan.around.objective.as_ref().filter(|_| !again) {
                 collected.pools[block.side as usize].add(&block.to_string(), &result, objective);
@@ -300,6 +302,11 @@ impl InTurns<'_> {
     }
 }
 
+/// Whether the scenario itself holds records up in every block.
+fn plans_stalls(scenario: &Scenario) -> bool {
+    scenario.restart.is_some() || scenario.pauses.is_some() || scenario.backlog.is_some()
+}
+
 /// Seconds in which a counted run loaded the server, with the writing of a reader's backlog.
 fn loaded_s(scenario: &Scenario, result: &RunResult) -> u32 {
     let backlog = scenario.preload.filter(|_| !scenario.is_bulk).zip(result.figures.get("preload.mb_per_s"));
@@ -367,13 +374,11 @@ impl Collected {
     }
 
     fn kept(&mut self, block: Block, result: &RunResult) -> Measured {
-        let mut kept = BTreeMap::new();
-        for figure in figures::comparable(result) {
+        for figure in figures::comparable_in_sum(result) {
             let name = figure.label();
             if !self.better.iter().any(|(known, _)| *known == name) {
-                self.better.push((name.clone(), figure.better));
+                self.better.push((name, figure.better));
             }
-            kept.insert(name, figure.value);
         }
         let steal_s = result.server_cost.as_ref().and_then(|cost| cost.get("host")?.get("steal_s")?.as_f64());
         self.targets[block.side as usize] = result.target.clone();
@@ -381,7 +386,19 @@ impl Collected {
         let (verdict, errors, started_unix_ms) = (result.verdict.clone(), result.errors.clone(), result.started_unix_ms);
         let stalled_s = figures::stalled_s(result);
         let pauses = result.stages.as_ref().and_then(|stages| StageReport::deserialize(stages).ok()).unwrap_or_default().pauses;
-        Measured { pauses, figures: kept, verdict, errors, started_unix_ms, steal_s, stalled_s, block, ..Measured::default() }
+        Measured {
+            figures: figures::comparable(result).into_iter().map(|figure| (figure.label(), figure.value)).collect(),
+            histograms: figures::histograms(result).map(|(name, histogram)| (name, histogram.clone())).collect(),
+            longest_stall_s: longest_stall_s(result),
+            repeated: false,
+            pauses,
+            verdict,
+            errors,
+            started_unix_ms,
+            steal_s,
+            stalled_s,
+            block,
+        }
     }
 
     fn finish(self, scenario: &Scenario, plan: &Plan, kept: bool, interrupted: bool, disk: Option<DiskProbes>) -> CompareResult {
@@ -398,6 +415,9 @@ impl Collected {
         let mut against = complaints(&self.blocks);
         against.extend(complaints(&self.capacity_blocks).into_iter().map(|complaint| format!("capacity: {complaint}")));
         against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));
+        if interrupted || !against.is_empty() {
+            rows.iter_mut().for_each(|row| row.verdict = Winner::Invalid);
+        }
         let [mut a, mut b] = self.targets;
         [a.limit, b.limit] = self.limits.map(|all| Limit::typical(&all, plan.objective.is_some()));
         let judged = plan.around.objective.as_ref();
@@ -473,13 +493,9 @@ mod tests {
     use super::*;
     use crate::scenario::{Overrides, load};
 
-    #[test]
-    fn what_was_measured_too_shortly_is_said() {
-        let scenario = |duration_s, warmup_s| {
-            load("latency", &Overrides { duration_s: Some(duration_s), warmup_s: Some(warmup_s), ..Overrides::default() })
-                .expect("committed")
-        };
-        let plan = |pairs, keep| Plan {
+    pub(super) fn plan(pairs: usize, keep: Option<u32>) -> Plan {
+        let around = Around::default();
+        Plan {
             pairs,
             noise_pairs: 0,
             keep,
@@ -488,8 +504,16 @@ mod tests {
             objective: None,
             repeat_late: 0,
             seed: 1,
-            around: Around::default(),
+            around,
             probe: None,
+        }
+    }
+
+    #[test]
+    fn what_was_measured_too_shortly_is_said() {
+        let scenario = |duration_s, warmup_s| {
+            load("latency", &Overrides { duration_s: Some(duration_s), warmup_s: Some(warmup_s), ..Overrides::default() })
+                .expect("committed")
         };
         let named = |name: &str| TargetInfo { name: name.into(), ..TargetInfo::default() };
         let warm_up =

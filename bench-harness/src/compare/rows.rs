@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::result::comparison::{Measured, Row, Side};
+use crate::result::figures::percentile_of;
+use crate::stats::merged::{self, Draw};
 use crate::stats::{self, Better};
 
 /// Why these blocks are invalid: each kind of reason once for each side and level.
@@ -24,14 +26,14 @@ pub(super) fn complaints(blocks: &[Measured]) -> Vec<String> {
     all.into_iter().map(shown).collect()
 }
 
-/// A ratio for each level and figure, from complete pairs only.
+/// A ratio for each level and figure. A percentile is that of all blocks, and any other figure the mean of the complete pairs.
 pub(super) fn rows(blocks: &[Measured], better: &[(String, Better)], seed: u64) -> Vec<Row> {
     let levels: BTreeSet<Option<u32>> = blocks.iter().map(|measured| measured.block.level).collect();
     levels.into_iter().flat_map(|level| rows_at(level, blocks, better, seed)).collect()
 }
 
 /// The values `(a, b)` of a figure in the complete pairs of a level, or in its noise pairs.
-pub(super) fn pairs(blocks: &[Measured], level: Option<u32>, figure: &str, noise: bool) -> Vec<(f64, f64)> {
+fn pairs(blocks: &[Measured], level: Option<u32>, figure: &str, noise: bool) -> Vec<(f64, f64)> {
     let mut pairs: BTreeMap<usize, (Vec<f64>, Vec<f64>)> = BTreeMap::new();
     for measured in blocks.iter().filter(|m| m.block.noise == noise && m.block.level == level) {
         let (first, second) = pairs.entry(measured.block.pair).or_default();
@@ -42,32 +44,42 @@ pub(super) fn pairs(blocks: &[Measured], level: Option<u32>, figure: &str, noise
     pairs.values().filter_map(|(a, b)| Some((*a.first()?, *b.first()?))).collect()
 }
 
+/// The histograms of this name in each pair and noise pair.
+fn draws(blocks: &[&Measured], name: &str) -> Vec<Draw> {
+    let mut draws: BTreeMap<(bool, usize), Draw> = BTreeMap::new();
+    for (block, histogram) in blocks.iter().filter_map(|measured| Some((measured.block, measured.histograms.get(name)?))) {
+        draws.entry((block.noise, block.pair)).or_default()[block.side as usize].merge(histogram);
+    }
+    draws.into_values().collect()
+}
+
 fn rows_at(level: Option<u32>, all: &[Measured], better: &[(String, Better)], seed: u64) -> Vec<Row> {
     let blocks: Vec<&Measured> = all.iter().filter(|measured| measured.block.level == level).collect();
-    // Figures that only other levels have (a quantile with too few records here) get no row.
-    let better = better.iter().filter(|(figure, _)| blocks.iter().any(|measured| measured.figures.contains_key(figure)));
-    let row = |(figure, better): &(String, Better)| {
-        let value = |measured: &Measured| measured.figures.get(figure).copied();
+    let of_records = |(name, quantile): (&str, f64)| {
+        let draws = draws(&blocks, name);
+        let [a, b] = [0, 1].map(|side| merged::quantile(&draws, side, quantile).map(|ns| ns as f64 / 1e3));
+        (a, b, a.and(b).and_then(|_| merged::ratio(&draws, quantile, seed)))
+    };
+    let of_blocks = |figure: &str| {
         let side = |side: Side| {
-            let values: Vec<f64> = blocks.iter().filter(|m| m.block.side == side).filter_map(|m| value(m)).collect();
+            let values: Vec<f64> = blocks.iter().filter(|m| m.block.side == side).filter_map(|m| m.figures.get(figure).copied()).collect();
             stats::median(&values)
         };
         let whole = pairs(all, level, figure, false);
-        let (ratio, noise) = (stats::ratio(&whole, seed), stats::noise(&pairs(all, level, figure, true), seed));
+        let ratio = stats::ratio(&whole, seed);
         let (a, b): (Vec<f64>, Vec<f64>) = whole.into_iter().unzip();
         let typical = |values: &[f64], of| if ratio.is_some() { stats::geometric_mean(values) } else { side(of) };
-        Row {
-            figure: figure.clone(),
-            level,
-            better: *better,
-            a: typical(&a, Side::A),
-            b: typical(&b, Side::B),
-            ratio,
-            noise,
-            verdict: stats::verdict(ratio, noise, *better),
-        }
+        (typical(&a, Side::A), typical(&b, Side::B), ratio)
     };
-    better.map(row).collect()
+    let row = |(figure, better): &(String, Better)| {
+        let percentile = percentile_of(figure);
+        let (a, b, ratio) = percentile.map_or_else(|| of_blocks(figure), of_records);
+        let noise = stats::noise(&pairs(all, level, figure, true), seed);
+        let (of_all_records, verdict) = (percentile.is_some(), stats::verdict(ratio, noise, *better));
+        Row { figure: figure.clone(), level, better: *better, of_all_records, a, b, ratio, noise, verdict }
+    };
+    // A figure that only other levels have, or a percentile with too few records, gets no row.
+    better.iter().map(row).filter(|row| row.a.or(row.b).is_some()).collect()
 }
 
 #[cfg(test)]
@@ -75,6 +87,7 @@ mod tests {
     use super::super::{Block, blocks};
     use super::*;
     use crate::stats::Winner;
+    use crate::stats::merged::tests::block as histogram;
 
     fn measured(block: Block, name: &str, value: f64) -> Measured {
         Measured { figures: BTreeMap::from([(name.to_string(), value)]), block, ..Measured::default() }
@@ -160,5 +173,17 @@ mod tests {
             measured.verdict.reasons = vec![format!("records were lost: {i}")];
         }
         assert_eq!(complaints(&all), ["A, 2 of 2 blocks: records were lost: 0"]);
+    }
+
+    #[test]
+    fn a_percentile_is_that_of_the_records_of_all_blocks_with_the_noise_pairs() {
+        let with_records = |block: Block| {
+            let stalled = if block.noise && block.side == Side::B { 100 } else { 0 };
+            Measured { histograms: [("e2e".to_owned(), histogram(100.0, stalled))].into(), ..measured(block, "tool.p99_ms", 1.0) }
+        };
+        let figures = ["e2e p99 us", "e2e p99.99 us", "tool.p99_ms"].map(|figure| (figure.to_owned(), Better::Lower));
+        let rows = rows(&Vec::from_iter(blocks(4, 2).map(with_records)), &figures, 1);
+        assert_eq!(Vec::from_iter(rows.iter().map(Row::name)), ["e2e p99 us", "mean of blocks: tool.p99_ms"]);
+        assert_eq!([rows[0].a, rows[0].b].map(|us| us.map(|us| (us / 1e5).round())), [Some(0.0), Some(10.0)]);
     }
 }

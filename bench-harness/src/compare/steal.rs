@@ -61,7 +61,17 @@ mod tests {
         blocks(4, 1).for_each(|block| steal.note(block, if block.side == Side::A { of_a } else { of_b }, busy_s, 10.0));
         let ratio = stats::ratio(&[(100.0, 40.0); 4], 1);
         let figure = "p99 us".to_owned();
-        let mut rows = [Row { figure, level: None, better: Better::Lower, a: None, b: None, ratio, noise: None, verdict: Winner::B }];
+        let mut rows = [Row {
+            figure,
+            level: None,
+            better: Better::Lower,
+            of_all_records: true,
+            a: None,
+            b: None,
+            ratio,
+            noise: None,
+            verdict: Winner::B,
+        }];
         let notes = steal.void_verdicts(&mut rows);
         (rows[0].verdict, notes)
     }

@@ -9,6 +9,7 @@
 //! | `nodes` | the nodes whose records made a latency, and the evidence against the way to them |
 //! | `streams` | the stream whose records or bursts made it |
 //! | `pool` | the answer of several runs together |
+//! | `stall` | how long the server held a record up |
 //! | `asked` | the waits that the run's settings ask for |
 //! | `hosts` | the findings of the host check that bear on it |
 
@@ -20,10 +21,12 @@ mod explain;
 mod hosts;
 mod nodes;
 mod pool;
+mod stall;
 mod streams;
 
 pub(crate) use decide::{DELIVERED_MIN, backlog_slope, decide};
 pub(crate) use pool::Pool;
+pub(crate) use stall::{STALL_S_MIN, longest_stall_s};
 
 use crate::objective::{Figures, Objective, Term};
 use crate::result::RunResult;

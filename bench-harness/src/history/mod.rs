@@ -218,11 +218,16 @@ fn of_compare(file: String, result: &CompareResult) -> Read {
             // The ratio to 1 gives the geometric mean with its interval.
             let values: Vec<(f64, f64)> = blocks.filter_map(|m| Some((1.0, *m.figures.get(&row.figure)?))).collect();
             let mean = stats::ratio(&values, result.seed);
+            let of_all = |mean: stats::Ratio| {
+                let point = [row.a, row.b][side as usize]?;
+                Some(stats::Ratio { point, low: mean.low.min(point), high: mean.high.max(point), ..mean })
+            };
+            let mean = if row.of_all_records { mean.and_then(of_all) } else { mean };
             figures.extend(mean.map(|mean| (format!("{}, {side}", row.label()), row.better, finite(mean))));
         }
     }
     let started_unix_ms = result.blocks.iter().map(|m| m.started_unix_ms).min().unwrap_or(0);
-    let valid = result.complaints.is_empty() && !result.interrupted;
+    let valid = result.is_valid();
     let sha256 = [&result.a, &result.b].into_iter().filter_map(|target| target.sha256.clone()).collect();
     Read { of, found: Found { file, started_unix_ms, valid, sha256 }, figures }
 }

@@ -23,8 +23,12 @@ const NS_PER_MS: f64 = 1e6;
 /// The log of a run; tags are the metrics' names, `measured:` before them for the whole measured phase. Times are seconds from its start.
 pub fn log(result: &RunResult) -> io::Result<String> {
     let (mut out, mut serializer) = (Vec::from(HEAD), V2DeflateSerializer::new());
-    let mut writer = IntervalLogWriterBuilder::new()
-        .add_comment(&format!("[{}: {}]", result.scenario, result.target.name))
+    let mut builder = IntervalLogWriterBuilder::new();
+    builder.add_comment(&format!("[{}: {}]", result.scenario, result.target.name));
+    if !result.verdict.valid {
+        builder.add_comment(&format!("[INVALID, do not quote: {}]", result.verdict.reasons.join("; ")));
+    }
+    let mut writer = builder
         .with_base_time(UNIX_EPOCH + Duration::from_millis(result.started_unix_ms.try_into().unwrap_or(0)))
         .with_max_value_divisor(NS_PER_MS)
         .begin_log_with(&mut out, &mut serializer)?;

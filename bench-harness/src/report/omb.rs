@@ -2,7 +2,7 @@
 //!
 //! Times are milliseconds, delays microseconds, series one value per ten seconds. Publish latency counts from the intended send time, while
 //! that tool reports the delay separately. The script needs a number for each quantile, so one with too few samples is replaced by the
-//! maximum.
+//! maximum. That format has no mark for an invalid run, so the name of the driver has it, which is the legend of every chart.
 
 use serde_json::{Map, Value, json};
 
@@ -22,7 +22,10 @@ pub fn export(result: &RunResult) -> Value {
     let consumers = result.delivery.consumers.len();
     let mut out = Map::new();
     out.insert("workload".into(), json!(result.scenario));
-    out.insert("driver".into(), json!(result.target.name));
+    let mark = if result.verdict.valid { "" } else { " (INVALID)" };
+    out.insert("driver".into(), json!(format!("{}{mark}", result.target.name)));
+    out.insert("valid".into(), json!(result.verdict.valid));
+    out.insert("invalidReasons".into(), json!(result.verdict.reasons));
     out.insert("messageSize".into(), json!(setting("producers.value_bytes")));
     out.insert("topics".into(), json!(setting("topic.count")));
     out.insert("partitions".into(), json!(setting("topic.partitions")));
@@ -72,11 +75,12 @@ fn steps(result: &RunResult) -> Vec<Window> {
 
 fn latency(out: &mut Map<String, Value>, result: &RunResult, steps: &[Window], name: &str, metric: Metric, unit_ns: f64) {
     let lower = name[..1].to_lowercase() + &name[1..];
-    let quantile =
-        |latency: Option<&Latency>, q| latency.and_then(|l| l.quantile(q).or_else(|| l.max())).map_or(0.0, |ns| ns as f64 / unit_ns);
-    let mean = |latency: Option<&Latency>| latency.and_then(Latency::mean).map_or(0.0, |ns| ns / unit_ns);
+    // That tool writes 0 for what it has not measured. Records that never came were not fast.
+    let shown = |ns: Option<f64>| ns.map(|ns| ns / unit_ns).or(result.verdict.valid.then_some(0.0));
+    let quantile = |latency: Option<&Latency>, q| shown(latency.and_then(|l| l.quantile(q).or_else(|| l.max())).map(|ns| ns as f64));
+    let mean = |latency: Option<&Latency>| shown(latency.and_then(Latency::mean));
     let all = result.latency(metric);
-    let series = |of: &dyn Fn(Option<&Latency>) -> f64| steps.iter().map(|w| of(w.latency.get(&metric))).collect::<Vec<f64>>();
+    let series = |of: &dyn Fn(Option<&Latency>) -> Option<f64>| Vec::from_iter(steps.iter().map(|w| of(w.latency.get(&metric))));
     out.insert(format!("{lower}Avg"), json!(series(&mean)));
     out.insert(format!("aggregated{name}Avg"), json!(mean(all)));
     for (label, q) in PERCENTILES {
@@ -126,5 +130,17 @@ mod tests {
         let quantiles = json["aggregatedPublishLatencyQuantiles"].as_object().expect("quantiles");
         assert!(quantiles.contains_key("99.9") && quantiles.keys().all(|key| key.parse::<f64>().is_ok_and(|q| q < 100.0)), "{quantiles:?}");
         assert!(json["aggregatedEndToEndLatencyQuantiles"].as_object().is_some_and(|q| q.is_empty()));
+    }
+
+    #[test]
+    fn an_invalid_run_says_so_and_has_no_latency_of_zero() {
+        let mut result = RunResult::default();
+        result.verdict.reasons.push("no record was acknowledged".into());
+        let json = export(&result);
+        assert!(json["valid"] == false && json["driver"] == " (INVALID)" && json["invalidReasons"][0] == "no record was acknowledged");
+        assert!(json["aggregatedPublishLatency99pct"].is_null(), "{json}");
+        assert!(crate::report::hdr::log(&result).unwrap().contains("\n#[INVALID, do not quote: no record was acknowledged]\n"));
+        result.verdict.valid = true;
+        assert!(export(&result)["driver"] == "" && export(&result)["aggregatedEndToEndLatency99pct"] == 0.0);
     }
 }

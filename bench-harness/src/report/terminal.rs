@@ -501,6 +501,7 @@ pub(super) fn verdict_text(verdict: Winner, better: Better) -> &'static str {
         (Winner::WithinNoise, _) => "no winner: within noise",
         (Winner::TooFewPairs, _) => "no verdict: too few pairs",
         (Winner::Stolen, _) => "cannot tell: steal on one side",
+        (Winner::Invalid, _) => "no winner: invalid",
         (Winner::NotMeasured, _) => "not measured on both",
     }
 }

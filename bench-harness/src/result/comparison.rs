@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conclusion::Conclusion;
 use super::disk::DiskProbes;
+use super::figures::is_percentile;
 use super::validity::is_late;
 use super::{Metric, TargetInfo};
 use crate::stages::Pauses;
@@ -135,6 +136,11 @@ impl CompareResult {
         self.objective.is_some() && self.answers.is_none()
     }
 
+    /// Whether it may be quoted.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.complaints.is_empty() && !self.interrupted
+    }
+
     /// A and B.
     pub(crate) fn sides(&self) -> [(Side, &TargetInfo); 2] {
         [(Side::A, &self.a), (Side::B, &self.b)]
@@ -177,6 +183,12 @@ pub struct Measured {
     /// Seconds of the measured phase in which records were due and none was acknowledged.
     #[serde(default, skip_serializing_if = "super::is_zero")]
     pub stalled_s: u32,
+    /// Seconds that the slowest record took beyond the usual time and the load generator's lateness.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_stall_s: Option<f64>,
+    /// The records behind its percentiles, by the words that their names begin with. A file has only those of all blocks together.
+    #[serde(skip)]
+    pub histograms: BTreeMap<String, Latency>,
     /// The pauses of a Coreline's shards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pauses: Vec<Pauses>,
@@ -239,7 +251,10 @@ pub struct Row {
     pub level: Option<u32>,
     /// Whether lower or higher values are better.
     pub better: Better,
-    /// Geometric mean over A's blocks in complete pairs, so that B / A is the ratio; without a ratio the median of all blocks.
+    /// It is a percentile of the records of all blocks of each side.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub of_all_records: bool,
+    /// That percentile of A, or else the geometric mean over A's blocks in complete pairs; without a ratio the median of all blocks.
     pub a: Option<f64>,
     /// The same of B.
     pub b: Option<f64>,
@@ -254,7 +269,12 @@ pub struct Row {
 impl Row {
     /// Its figure after its level, if it has one.
     pub(crate) fn label(&self) -> String {
-        self.level.map_or(self.figure.clone(), |percent| format!("{percent} %: {}", self.figure))
+        self.level.map_or(self.name(), |percent| format!("{percent} %: {}", self.name()))
+    }
+
+    /// Its figure. Stock clients give no histograms, and releases before 0.4.0 merged none: a mean of percentiles is no percentile.
+    pub(crate) fn name(&self) -> String {
+        if is_percentile(&self.figure) && !self.of_all_records { format!("mean of blocks: {}", self.figure) } else { self.figure.clone() }
     }
 }
 

@@ -137,8 +137,45 @@ pub(crate) fn is_gated(label: &str, chosen: Option<&str>) -> bool {
     chosen.map_or_else(|| RATES.contains(&bare(label)) || TIMES.contains(&bare(label)), |chosen| label.contains(chosen))
 }
 
+/// The percentiles that are compared. A single stream has the first two.
+const PERCENTILES: [(f64, &str); 4] = [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
+
+/// The histograms whose percentiles are compared, each with the words that the names of those begin with.
+pub(crate) fn histograms(run: &RunResult) -> impl Iterator<Item = (String, &Histogram)> {
+    let names = [
+        (Metric::ProduceResponse, "produce"),
+        (Metric::ProduceService, "service"),
+        (Metric::E2eResponse, "e2e"),
+        (Metric::E2eService, "e2e service"),
+    ];
+    let of_streams = run.streams.iter().filter(|_| run.streams.len() > 1).flat_map(|(stream, own)| {
+        [Latency::Produce, Latency::E2e].into_iter().filter_map(move |it| Some((format!("{stream}: {it}"), own.latency(metric(it))?)))
+    });
+    names.into_iter().filter_map(|(metric, name)| Some((name.to_owned(), run.latency(metric)?))).chain(of_streams)
+}
+
+/// The name of the histogram and the quantile, if a label is that of one of their percentiles.
+pub(crate) fn percentile_of(label: &str) -> Option<(&str, f64)> {
+    let (histogram, name) = label.strip_suffix(" us")?.rsplit_once(' ')?;
+    PERCENTILES.iter().find(|(_, own)| *own == name).map(|(quantile, _)| (histogram, *quantile))
+}
+
+/// Whether a figure is any percentile, also one that a stock client has printed, such as `tool.p99_ms`.
+pub(crate) fn is_percentile(label: &str) -> bool {
+    bare(label).split([' ', '.', '_']).any(|word| word.strip_prefix('p').is_some_and(|digits| digits.parse::<u32>().is_ok()))
+}
+
 /// All comparable figures of a run, in the order of a report.
 pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
+    named(run, Histogram::quantile)
+}
+
+/// The same with the percentiles for which it has too few records. Several runs together may have enough.
+pub(crate) fn comparable_in_sum(run: &RunResult) -> Vec<Named> {
+    named(run, Histogram::at_rank)
+}
+
+fn named(run: &RunResult, at: fn(&Histogram, f64) -> Option<u64>) -> Vec<Named> {
     let mut all = Vec::new();
     let mut add = |name: String, unit, value: f64, better| {
         if value.is_finite() && value > 0.0 {
@@ -158,22 +195,9 @@ pub(crate) fn comparable(run: &RunResult) -> Vec<Named> {
         add("acknowledged bytes".into(), "MB/s", run.acked_bytes_per_s() / 1e6, Better::Higher);
         add("received bytes".into(), "MB/s", run.received_bytes_per_s() / 1e6, Better::Higher);
     }
-    for (metric, name) in [
-        (Metric::ProduceResponse, "produce"),
-        (Metric::ProduceService, "service"),
-        (Metric::E2eResponse, "e2e"),
-        (Metric::E2eService, "e2e service"),
-    ] {
-        for (q, label) in [(0.5, "p50"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")] {
-            if let Some(ns) = run.latency(metric).and_then(|h| h.quantile(q)) {
-                add(format!("{name} {label}"), "us", ns as f64 / 1e3, Better::Lower);
-            }
-        }
-    }
-    for (stream, own) in run.streams.iter().filter(|_| run.streams.len() > 1) {
-        for (latency, (q, label)) in [Latency::Produce, Latency::E2e].into_iter().flat_map(|it| [(it, (0.5, "p50")), (it, (0.99, "p99"))]) {
-            let ns = own.figure(Figure::Quantile(latency, q)).unwrap_or_default();
-            add(format!("{stream}: {latency} {label}"), "us", ns / 1e3, Better::Lower);
+    for (name, histogram) in histograms(run) {
+        for (quantile, label) in &PERCENTILES[..if bare(&name) == name { PERCENTILES.len() } else { 2 }] {
+            add(format!("{name} {label}"), "us", at(histogram, *quantile).unwrap_or(0) as f64 / 1e3, Better::Lower);
         }
     }
     // A figure that ends in a number is one of several, and there is also their median.

@@ -7,7 +7,7 @@
 use coreline_tuning::prove::stats::{mean, t_quantile};
 use serde::{Deserialize, Serialize};
 
-use super::{Better, PAIRS_MIN};
+use super::{Better, PAIRS_MIN, Ratio};
 
 /// How seldom that is for a wide interval, and for a narrow one, which must also get across the limit by chance.
 const CHANCE_IF_WIDE: f64 = 0.001;
@@ -20,9 +20,12 @@ const EARLIER_MIN: usize = 3;
 /// The logarithm of a ratio, with its standard error and the degrees of freedom of that.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
+    /// The middle of its interval.
     log: f64,
     error: f64,
     freedom: f64,
+    /// How far the measured ratio lies above that middle.
+    lean: f64,
 }
 
 /// What a gate says of a figure, or of all. The worst is last.
@@ -79,29 +82,22 @@ fn variance(values: &[f64]) -> f64 {
 }
 
 impl Estimate {
-    /// B / A of pairs `(a, b)`. From eight pairs on, the highest and the lowest are left out, and two more for every five further pairs,
-    /// so that a block which another program has disturbed hides nothing. The error is that of a trimmed mean (Tukey and McLaughlin).
-    pub(crate) fn of_pairs(pairs: &[(f64, f64)]) -> Result<Estimate, String> {
-        let count = pairs.len();
-        if count < PAIRS_MIN {
-            return Err(format!("it needs {PAIRS_MIN} pairs, and has {count}"));
-        }
-        let mut logs: Vec<f64> = pairs.iter().map(|(a, b)| (b / a).ln()).collect();
-        logs.sort_by(f64::total_cmp);
-        let kept = &logs[(count - 3) / 5..count - (count - 3) / 5];
-        let winsorized: Vec<f64> = logs.iter().map(|log| log.clamp(kept[0], kept[kept.len() - 1])).collect();
-        let freedom = kept.len() as f64 - 1.0;
-        let error = (variance(&winsorized) * (count - 1) as f64 / (freedom * kept.len() as f64)).sqrt();
-        Ok(Estimate { log: mean(kept), error, freedom })
+    /// A comparison's ratio with the same interval. No pair is left out: a regression may be rare and long.
+    pub(crate) fn of_ratio(ratio: Option<Ratio>) -> Result<Estimate, String> {
+        let Some(Ratio { point, low, high, pairs }) = ratio.filter(|ratio| ratio.pairs >= PAIRS_MIN) else {
+            return Err(format!("it needs {PAIRS_MIN} pairs, and has {}", ratio.map_or(0, |ratio| ratio.pairs)));
+        };
+        let middle = Estimate::of_result((low * high).sqrt(), Some(((low, high), pairs)));
+        Ok(Estimate { lean: point.ln() - middle.log, ..middle })
     }
 
-    /// One result's value, with its 95 % interval and the number of pairs behind that, if it has one.
+    /// One result's value, with its 95 % interval and the number of pairs behind that, if it has one. The longer half counts for both.
     pub(crate) fn of_result(value: f64, interval: Option<((f64, f64), usize)>) -> Estimate {
         let Some(((low, high), pairs)) = interval.filter(|(_, pairs)| *pairs > 1) else {
-            return Estimate { log: value.ln(), error: 0.0, freedom: 0.0 };
+            return Estimate { log: value.ln(), error: 0.0, freedom: 0.0, lean: 0.0 };
         };
         let freedom = pairs as f64 - 1.0;
-        Estimate { log: value.ln(), error: (high / low).ln() / 2.0 / t_quantile(0.975, freedom), freedom }
+        Estimate { log: value.ln(), error: (high / value).max(value / low).ln() / t_quantile(0.975, freedom), freedom, lean: 0.0 }
     }
 
     /// A result as a multiple of earlier ones. Results differ by their own errors, and by what the earlier ones differ beyond that.
@@ -121,7 +117,8 @@ impl Estimate {
         let sum: f64 = parts.iter().map(|(part, _)| part).sum();
         // Welch and Satterthwaite.
         let spread: f64 = parts.iter().map(|(part, freedom)| part.powi(2) / freedom.max(1.0)).sum();
-        Ok(Estimate { log: self.log - mean(&logs), error: sum.sqrt(), freedom: if spread > 0.0 { sum.powi(2) / spread } else { 1.0 } })
+        let freedom = if spread > 0.0 { sum.powi(2) / spread } else { 1.0 };
+        Ok(Estimate { log: self.log - mean(&logs), error: sum.sqrt(), freedom, lean: 0.0 })
     }
 
     /// How far the truth lies on one side of it with this probability.
@@ -164,22 +161,24 @@ fn judge(Candidate { figure, better, estimate }: Candidate, limit: f64, among: u
         () if worse_by > estimate.reach(chance / among as f64) => (Outcome::Worse, None),
         () => (Outcome::CannotTell, Some("with this much noise, equal builds would differ so too often".to_owned())),
     };
-    Gated { figure, ratio: Some([0.0, -half, half].map(|end| (estimate.log + end).exp())), outcome, why }
+    Gated { figure, ratio: Some([estimate.lean, -half, half].map(|end| (estimate.log + end).exp())), outcome, why }
 }
 
 #[cfg(test)]
 mod tests {
+    use coreline_tuning::prove::stats::interval;
+
     use super::super::SplitMix64;
     use super::*;
 
     /// The noise of a block's five figures: two medians, two p99 and the CPU time.
     const NOISE: [f64; 5] = [0.05, 0.05, 0.6, 0.6, 0.1];
 
-    /// A figure on a shared host, where another program makes one block in thirty up to three times slower.
-    fn measure(random: &mut SplitMix64, level: f64, noise: f64) -> f64 {
+    /// A figure on a shared host, where another program makes so many of the blocks up to three times slower.
+    fn measure(random: &mut SplitMix64, level: f64, noise: f64, disturbed: f64) -> f64 {
         let mut uniform = || random.below(1 << 30) as f64 / f64::from(1 << 30);
         let normal = (0..12).map(|_| uniform()).sum::<f64>() - 6.0;
-        level * (noise * normal).exp() * if uniform() < 1.0 / 30.0 { 1.0 + 2.0 * uniform() } else { 1.0 }
+        level * (noise * normal).exp() * if uniform() < disturbed { 1.0 + 2.0 * uniform() } else { 1.0 }
     }
 
     /// How many of 1,000 gates at 10 % have each outcome.
@@ -192,22 +191,28 @@ mod tests {
         counts
     }
 
-    fn compared(noise: &[f64], pairs: usize, truth: f64) -> [u32; 3] {
+    /// With Student's interval alone, which is mostly the wider one and takes no time.
+    fn compared(noise: &[f64], pairs: usize, truth: f64, disturbed: f64) -> [u32; 3] {
         outcomes(noise, |random, noise| {
-            Estimate::of_pairs(&Vec::from_iter((0..pairs).map(|_| (measure(random, 1.0, noise), measure(random, truth, noise)))))
+            let mut log = |level| measure(random, level, noise, disturbed).ln();
+            let (mean, half) = interval(&Vec::from_iter((0..pairs).map(|_| log(truth) - log(1.0))), 0.05);
+            Estimate::of_ratio(Some(Ratio { point: mean.exp(), low: (mean - half).exp(), high: (mean + half).exp(), pairs }))
         })
     }
 
     #[test]
     fn equal_builds_hardly_ever_fail_and_a_delay_of_30_percent_mostly_does() {
+        let busy = 1.0 / 30.0;
         for noise in [&NOISE[..], &[0.15; 3], &[1.0; 10]] {
-            let failed: u32 = [4, 6, 10, 20].map(|pairs| compared(noise, pairs, 1.0)[2]).iter().sum();
+            let failed: u32 = [4, 6, 10, 20].map(|pairs| compared(noise, pairs, 1.0, busy)[2]).iter().sum();
             assert!(failed <= 20, "{failed} of 4,000 with {noise:?}");
         }
-        let [passed, _, failed] = compared(&NOISE, 10, 1.3);
-        assert!(passed == 0 && failed >= 950, "{passed} passed, {failed} failed");
-        assert!(compared(&[0.02], 10, 1.0)[0] >= 900, "a quiet figure passes");
-        assert_eq!(compared(&NOISE, 3, 9.0), [0, 1_000, 0]);
+        for (disturbed, least) in [(0.0, 990), (busy, 700)] {
+            let [passed, _, failed] = compared(&NOISE, 10, 1.3, disturbed);
+            assert!(passed == 0 && failed >= least, "{passed} passed, {failed} failed");
+        }
+        assert!(compared(&[0.02], 10, 1.0, 0.0)[0] >= 990, "a quiet figure passes");
+        assert_eq!(compared(&NOISE, 3, 9.0, busy), [0, 1_000, 0]);
     }
 
     #[test]

@@ -3,10 +3,11 @@
 //! A *block* is one run of one target; samples in a block are correlated and never resampled. Two successive blocks form a *pair*, which
 //! contributes one value: the logarithm of its ratio. The reported interval is the wider of two: the percentile bootstrap over pairs (no
 //! assumption about the distribution, too narrow for few pairs) and Student's t (wide for few pairs, assumes a normal distribution). The
-//! resampling has a fixed seed, so the result is repeatable.
+//! resampling has a fixed seed, so the result is repeatable. A percentile is no mean over blocks, and `merged` has its ratio.
 
 pub mod gate;
 pub mod latency;
+pub(crate) mod merged;
 pub mod quiet;
 pub mod steady;
 
@@ -21,7 +22,7 @@ const RESAMPLES: usize = 4_000;
 /// A ratio B / A with its 95 % interval.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Ratio {
-    /// Geometric mean of the pairs' ratios.
+    /// Of a percentile, the ratio of its two values. Otherwise the geometric mean of the pairs' ratios.
     pub point: f64,
     /// Lower end of the interval.
     pub low: f64,
@@ -65,6 +66,8 @@ pub enum Winner {
     NotMeasured,
     /// The hypervisor has taken much more CPU time from one target than from the other.
     Stolen,
+    /// The comparison is invalid or incomplete.
+    Invalid,
 }
 
 /// The ratio B / A of pairs `(a, b)`. `None` when there is no pair or a figure is not a positive number.
@@ -112,10 +115,15 @@ pub(crate) fn noise_floor(noise: Ratio) -> f64 {
 /// The percentile bootstrap's 95 % interval of the mean.
 fn bootstrap(values: &[f64], seed: u64) -> (f64, f64) {
     let mut random = SplitMix64(seed);
-    let mut means: Vec<f64> =
-        (0..RESAMPLES).map(|_| (0..values.len()).map(|_| values[random.below(values.len())]).sum::<f64>() / values.len() as f64).collect();
-    means.sort_by(f64::total_cmp);
-    let at = |q: f64| means[((RESAMPLES - 1) as f64 * q).round() as usize];
+    central(
+        (0..RESAMPLES).map(|_| (0..values.len()).map(|_| values[random.below(values.len())]).sum::<f64>() / values.len() as f64).collect(),
+    )
+}
+
+/// The ends of the middle 95 % of at least one value.
+fn central(mut values: Vec<f64>) -> (f64, f64) {
+    values.sort_by(f64::total_cmp);
+    let at = |q: f64| values[((values.len() - 1) as f64 * q).round() as usize];
     (at(0.025), at(0.975))
 }
 

@@ -142,17 +142,7 @@ fn sample_compare() -> CompareResult {
     let block = |i: usize, block: Block| {
         let value = if block.side == Side::A { 100.0 } else { 30.0 } + (i % 3) as f64;
         let figures = BTreeMap::from([("produce p99 us".to_string(), value)]);
-        Measured {
-            pauses: Vec::new(),
-            block,
-            figures,
-            verdict: Validity::default(),
-            errors: BTreeMap::new(),
-            started_unix_ms: i as i64 * 9_000,
-            steal_s: None,
-            stalled_s: 0,
-            repeated: false,
-        }
+        Measured { block, figures, started_unix_ms: i as i64 * 9_000, ..Measured::default() }
     };
     let pairs: Vec<(f64, f64)> = (0..6).map(|i| (100.0, 30.0 + f64::from(i))).collect();
     let ratio = stats::ratio(&pairs, 1);
@@ -160,6 +150,7 @@ fn sample_compare() -> CompareResult {
         figure: figure.into(),
         level: None,
         better,
+        of_all_records: true,
         a: Some(100.0),
         b: Some(32.5),
         ratio,
