@@ -283,7 +283,8 @@ impl InTurns<'_> {
             // A preload that drops caches restarts the server.
             let preload = scenario.preload.filter(|preload| !preload.drop_caches || scenario.is_counted());
             let preload = preload.map(|preload| Preload { drop_caches: false, ..preload });
-            let load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, backlog: None, ..scenario.clone() };
+            let mut load = Scenario { warmup_s: 0, warmup_max_s: 0, duration_s, preload, backlog: None, ..scenario.clone() };
+            load.aim_at_busiest();
             let result = session::measure(&load, server, &Around { probe: None, ..Around::default() }, self.flag, self.progress)?;
             let result = result.unless_stopped()?;
             interrupt::check(self.flag)?;

@@ -7,7 +7,7 @@ use super::nodes::{self, named};
 use crate::objective::{Objective, Outcome};
 use crate::result::RunResult;
 use crate::result::figures::metric;
-use crate::result::validity::{NOTE_ON_DEFAULTS, NOTE_ON_LOAD};
+use crate::result::validity::{NOTE_ON_DEFAULTS, NOTE_ON_LOAD, NOTE_ON_PART};
 use crate::stages::sampled::Sampled;
 
 /// The nodes that led a partition and got no measured record, although others did.
@@ -33,8 +33,9 @@ pub(super) fn doubt(result: &RunResult) -> Option<String> {
 
 /// From what the client knows. `terms` are the outcomes of the objective's.
 pub(super) fn notes(result: &RunResult, objective: &Objective, terms: &[Outcome]) -> Vec<String> {
-    let mut notes: Vec<String> =
-        result.verdict.notes.iter().filter(|note| note.starts_with(NOTE_ON_DEFAULTS) || note.contains(NOTE_ON_LOAD)).cloned().collect();
+    // A part of the load is a reason of the answer.
+    let bears = |note: &&String| note.starts_with(NOTE_ON_DEFAULTS) || note.contains(NOTE_ON_LOAD) && !note.contains(NOTE_ON_PART);
+    let mut notes: Vec<String> = result.verdict.notes.iter().filter(bears).cloned().collect();
     let mut unloaded: Vec<i32> = result.target.leaders.iter().filter(|(_, led)| **led == 0).map(|(node, _)| *node).collect();
     unloaded.extend(passed_over(result).into_iter().filter(|_| is_keyed(result)));
     unloaded.retain(|node| !result.measured.nodes.contains_key(node));

@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 
 use super::{asked, behind, coverage};
+use crate::number::number;
 use crate::objective::{Comparison, Figure, Figures, Latency, Objective, Outcome, Term, share_percent, show_time};
 use crate::result::conclusion::{Conclusion, Holds};
 use crate::result::figures::metric;
-use crate::result::validity::{LATE, UNSENT, is_late, of_stream};
+use crate::result::validity::{LATE, NOTE_ON_PART, UNSENT, is_late, of_stream};
 use crate::result::{Metric, RunResult, is_bound};
 use crate::stats::latency::{Latency as Histogram, SAMPLES_BEYOND};
 
@@ -67,6 +68,7 @@ pub(super) fn of_load(result: &RunResult, objective: &Objective) -> Findings {
             behind => faults.extend(behind.map(|behind| of_stream(name, &behind.sentence))),
         }
     }
+    doubts.extend(result.verdict.notes.iter().filter(|note| note.contains(NOTE_ON_PART)).cloned());
     doubts.extend(coverage::doubt(result));
     Findings { faults, doubts }
 }
@@ -93,12 +95,7 @@ pub(super) fn weigh(whole: &RunResult, objective: &Objective, found: Findings) -
                 if is_at_limit { &mut doubts } else { &mut faults }.push(why);
             }
             Some(_) => match excusing_lateness(result, term) {
-                Some(late_ns) => doubts.push(format!(
-                    "the load generator was late by {}, which can account for {} of {}. {ON_TIME}",
-                    show_time(late_ns),
-                    term.subject(),
-                    outcome.shown
-                )),
+                Some(sum) => doubts.push(format!("{} is {}, but {sum}. {ON_TIME}", term.subject(), outcome.shown)),
                 None => missed.push(term),
             },
         }
@@ -177,8 +174,8 @@ fn too_few(result: &RunResult, term: &Term) -> Option<String> {
     Some(format!("{} needs {needed} records, and the run has {records}. Use --duration {seconds} or a higher rate", term.subject()))
 }
 
-/// The generator's lateness in nanoseconds, if the term might have held without it.
-fn excusing_lateness(result: &RunResult, term: &Term) -> Option<f64> {
+/// The sum by which the term might have held without the generator's lateness, if there is one.
+fn excusing_lateness(result: &RunResult, term: &Term) -> Option<String> {
     let measured = result.latency(metric(term.figure.latency().filter(|_| is_latency_limit(term))?))?;
     let lateness = result.latency(Metric::Lateness)?;
     let late_ns = match term.figure {
@@ -186,17 +183,36 @@ fn excusing_lateness(result: &RunResult, term: &Term) -> Option<f64> {
         Figure::Mean(_) => lateness.mean()?,
         _ => lateness.max()? as f64,
     };
-    let is_sure = match term.figure {
-        Figure::Quantile(_, quantile) => misses_anyway(measured, lateness, quantile, term.value),
-        figure => result.figure(figure).ok()? - DELAYS_PER_RECORD * late_ns > term.value,
+    let late = show_time(late_ns);
+    let (is_sure, how_late, rest_ns) = match term.figure {
+        Figure::Quantile(_, quantile) => {
+            let later = share_above(lateness, late_ns);
+            let rest_ns = measured.at_rank(quantile - later)? as f64;
+            let how_late = match show_time(rest_ns) {
+                rest if later > 0.0 => {
+                    format!("over {late} late with {} % of the records. Without those it is {rest}", number(100.0 * later))
+                }
+                _ => format!("up to {late} late"),
+            };
+            (misses_anyway(measured, lateness, quantile, term.value), how_late, rest_ns)
+        }
+        figure => {
+            let ns = result.figure(figure).ok()?;
+            (ns - DELAYS_PER_RECORD * late_ns > term.value, format!("{late} late"), ns)
+        }
     };
-    (!is_sure && late_ns >= NEGLIGIBLE * term.value).then_some(late_ns)
+    let least = show_time((rest_ns - DELAYS_PER_RECORD * late_ns).max(0.0));
+    let sum = format!("the load generator was {how_late}. {late} less for sending and again for reading leaves {least}");
+    (!is_sure && late_ns >= NEGLIGIBLE * term.value).then(|| format!("{sum}, and the limit is {}", show_time(term.value)))
+}
+
+fn share_above(histogram: &Histogram, ns: f64) -> f64 {
+    histogram.count_above(ns as u64) as f64 / histogram.count().max(1) as f64
 }
 
 /// Whether too many records are above the limit even if the latest ones are left out and all others are granted their lateness.
 fn misses_anyway(measured: &Histogram, lateness: &Histogram, quantile: f64, limit_ns: f64) -> bool {
-    let share_above = |histogram: &Histogram, ns: f64| histogram.count_above(ns as u64) as f64 / histogram.count().max(1) as f64;
-    let grants = [0.1, 0.25].into_iter().filter_map(|low| lateness.quantile(low));
+    let grants = [0.1, 0.25, quantile].into_iter().filter_map(|low| lateness.quantile(low));
     let grants = grants.chain(lateness.quantiles().into_iter().map(|(_, ns)| ns)).chain(lateness.max());
     grants
         .map(|ns| ns as f64)
@@ -299,6 +315,14 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn the_sum_by_which_lateness_excuses_a_miss_can_be_followed() {
+        let result = run(&[(9_800, 900), (90, 60_000), (110, 76_000)], &[(9_800, 20), (120, 12_700), (80, 30_000)]);
+        let sum = "p99(e2e) is 76 ms, but the load generator was over 12.7 ms late with 0.8 % of the records. Without those it is 60 ms. \
+                   12.7 ms less for sending and again for reading leaves 34.6 ms, and the limit is 50 ms. ";
+        assert_eq!(concluded(&result, "p99(e2e) < 50ms").reasons, [format!("{sum}{ON_TIME}")]);
+    }
+
+    #[test]
     fn too_few_records_name_the_duration_that_would_do() {
         let conclusion = concluded(&run(&[(3_000, 900)], &[(3_000, 20)]), "p99.9(e2e) < 5ms");
         assert_eq!(conclusion.holds, Holds::CannotTell);
@@ -313,6 +337,7 @@ pub(super) mod tests {
             concluded(&result, "p99(e2e) < 1s").holds
         };
         assert_eq!(holds(PUNCTUAL, |run| run.verdict.reasons.push("tail: 3 acknowledged records are lost".into())), Holds::Missed);
+        assert_eq!(holds(PUNCTUAL, |run| run.verdict.notes.push(format!("stream a: {NOTE_ON_PART}have none"))), Holds::CannotTell);
         assert_eq!(holds(PUNCTUAL, |run| run.interrupted = true), Holds::CannotTell);
         assert_eq!(holds(PUNCTUAL, |run| run.target.died = Some("killed".into())), Holds::CannotTell);
         assert_eq!(holds(OFTEN_LATE, |run| leave_unsent(run, 1_000)), Holds::Missed, "15 ms do not explain a second");

@@ -6,18 +6,16 @@ use crate::scenario::{Load, Shape};
 /// A time that never comes.
 pub const NEVER: u64 = u64::MAX;
 
-/// Steps of a sine period.
-const SINE_PIECES: f64 = 500.0;
 /// Steps to search for the next record before the load counts as ended.
 const PIECES_MAX: u32 = 10_000_000;
 
 /// The due times of one producer, ascending. Times are nanoseconds after the start of the schedule.
 #[derive(Clone, Debug)]
 pub struct Pacer {
-    shape: Shape,
+    load: Load,
     /// Records per second of this producer, before the shape.
     rate: f64,
-    /// This producer's share of the total rate, for replayed rates.
+    /// This producer's share of the total rate.
     share: f64,
     /// Number of records so far.
     taken: u64,
@@ -36,7 +34,7 @@ impl Pacer {
         let rate = load.rate? / f64::from(count.max(1));
         let offset = f64::from(index) / f64::from(count.max(1));
         let share = 1.0 / f64::from(count.max(1));
-        let mut pacer = Pacer { shape: load.shape.clone(), rate, share, taken: 0, offset, at_s: 0.0, next: 0, rounds: None };
+        let mut pacer = Pacer { load: load.clone(), rate, share, taken: 0, offset, at_s: 0.0, next: 0, rounds: None };
         pacer.next = pacer.following(offset);
         Some(pacer)
     }
@@ -65,7 +63,7 @@ impl Pacer {
     #[inline]
     pub(super) fn advance(&mut self) -> Ends {
         self.taken += 1;
-        let alone = match self.shape {
+        let alone = match self.load.shape {
             Shape::Constant => self.due(self.taken),
             _ => self.following(1.0),
         };
@@ -78,7 +76,7 @@ impl Pacer {
 
     /// About when the `n`th record from now is due (0: the next one); exact for a constant rate.
     pub(crate) fn eta(&self, n: u64) -> u64 {
-        match self.shape {
+        match self.load.shape {
             _ if self.rounds.is_some() => self.next,
             Shape::Constant => self.due(self.taken + n),
             _ if self.next == NEVER => NEVER,
@@ -95,7 +93,7 @@ impl Pacer {
 
     /// Advances by `need` records.
     fn following(&mut self, mut need: f64) -> u64 {
-        if self.shape == Shape::Constant {
+        if self.load.shape == Shape::Constant {
             return self.due(self.taken);
         }
         for _ in 0..PIECES_MAX {
@@ -117,33 +115,8 @@ impl Pacer {
 
     /// This producer's rate at `at_s`, and the end of this rate.
     fn piece(&self, at_s: f64) -> (f64, f64) {
-        match &self.shape {
-            Shape::Constant => (self.rate, f64::INFINITY),
-            Shape::Step { factors, each_s } => {
-                let i = (at_s / each_s) as usize;
-                match factors.get(i) {
-                    Some(f) if i + 1 < factors.len() => (self.rate * f, (i + 1) as f64 * each_s),
-                    _ => (self.rate * factors.last().copied().unwrap_or(1.0), f64::INFINITY),
-                }
-            }
-            Shape::Sine { amplitude, period_s } => {
-                let piece_s = period_s / SINE_PIECES;
-                let i = (at_s / piece_s).floor();
-                let middle = (i + 0.5) * piece_s;
-                let factor = 1.0 + amplitude * (std::f64::consts::TAU * middle / period_s).sin();
-                (self.rate * factor.max(0.0), (i + 1.0) * piece_s)
-            }
-            Shape::Burst { factor, burst_s, period_s } => {
-                let i = (at_s / period_s).floor();
-                let within = at_s - i * period_s;
-                if within < *burst_s { (self.rate * factor, i * period_s + burst_s) } else { (self.rate, (i + 1.0) * period_s) }
-            }
-            Shape::Replay { rates, each_s } => {
-                let i = (at_s / each_s).floor();
-                let rate = rates.get(i as usize % rates.len().max(1)).copied().unwrap_or(0.0);
-                (rate * self.share, (i + 1.0) * each_s)
-            }
-        }
+        let (rate, end_s) = self.load.piece(at_s);
+        (rate * self.share, end_s)
     }
 }
 
@@ -188,7 +161,8 @@ mod tests {
         let of = |shape| per_second(&Load { rate: Some(1000.0), shape }, 3, 6);
         near(&of(Shape::Step { factors: vec![1.0, 4.0, 0.5], each_s: 2.0 }), &[1e3, 1e3, 4e3, 4e3, 500.0, 500.0]);
         near(&of(Shape::Burst { factor: 5.0, burst_s: 1.0, period_s: 3.0 }), &[5e3, 1e3, 1e3, 5e3, 1e3, 1e3]);
-        near(&of(Shape::Replay { rates: vec![100.0, 0.0, 2000.0], each_s: 1.0 }), &[100.0, 0.0, 2e3, 100.0, 0.0, 2e3]);
+        near(&of(Shape::Replay { rates: [100.0, 0.0, 2000.0].into(), each_s: 1.0, from_s: 0.0 }), &[100.0, 0.0, 2e3, 100.0, 0.0, 2e3]);
+        near(&of(Shape::Replay { rates: [100.0, 0.0, 2000.0].into(), each_s: 1.0, from_s: -1.0 }), &[2e3, 100.0, 0.0, 2e3, 100.0, 0.0]);
         let sine = of(Shape::Sine { amplitude: 1.0, period_s: 6.0 });
         let area = |a: f64, b: f64| {
             1000.0

@@ -14,6 +14,8 @@ pub(crate) const NOTE_ON_DEFAULTS: &str = "client settings: ";
 
 /// Beginning of a note on how the load differs from what its scenario describes.
 pub(crate) const NOTE_ON_LOAD: &str = "not as described: ";
+/// Beginning of such a note if the run has left out a stream or its highest rate. It proves no objective then.
+pub(crate) const NOTE_ON_PART: &str = "not as described: the measured seconds ";
 
 /// Beginning of a comparison's note on a JVM that was not warm.
 pub(crate) const NOTE_ON_COLD_JVM: &str = "Apache Kafka had ";

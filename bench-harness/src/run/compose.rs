@@ -26,6 +26,7 @@ pub(super) fn compose(scenario: &Scenario, outcome: &mut Outcome, preload: Vec<S
     let mut whole = verdict::of_run(outcome, &result.generator);
     whole.reasons.append(&mut result.verdict.reasons);
     whole.notes.append(&mut result.verdict.notes);
+    whole.notes.extend(scenario.note_on_aim());
     if scenario.start_up.is_some() || scenario.is_counted() {
         // There was no schedule to judge.
         whole.reasons.retain(|r| r.contains("interrupted") || r.contains("died"));
@@ -48,7 +49,7 @@ pub(super) fn compose(scenario: &Scenario, outcome: &mut Outcome, preload: Vec<S
 fn of_timeline(scenario: &Scenario, stream: &Stream, outcome: &Outcome, timeline: &Timeline) -> RunResult {
     let (from, to) = outcome.measured;
     let measured = Measured { generator_cpu_s: outcome.cpu_s, nodes: timeline.nodes.clone(), ..timeline.between(from, to) };
-    let sent_share = verdict::sent_share(stream, &measured, timeline.counts(to.saturating_sub(1), to).scheduled);
+    let sent_share = verdict::sent_share(stream, &measured, to, timeline.counts(to.saturating_sub(1), to).scheduled);
     RunResult {
         schema: SCHEMA,
         tool_version: env!("CARGO_PKG_VERSION").to_string(),
@@ -79,7 +80,8 @@ fn of_one(scenario: &Scenario, stream: &Stream, outcome: &Outcome, flowed: Optio
     result.verdict.valid = result.verdict.reasons.is_empty();
     if let Some(Flowed { plan, shared, .. }) = flowed {
         let refusal = shared.refusal.get().map(|why| format!("the server refused records with {why}"));
-        result.verdict.notes.splice(..0, refusal.into_iter().chain(plan.note.clone()).chain(scenario.note_on_rates(stream)));
+        let part = stream.note_on_part(outcome.measured.0..outcome.measured.1, result.measured.counts.scheduled);
+        result.verdict.notes.splice(..0, refusal.into_iter().chain(plan.note.clone()).chain(part));
         result.run_id = plan.run_id;
     }
     result

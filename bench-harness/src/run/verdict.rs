@@ -98,8 +98,8 @@ pub(super) fn quiet(outcome: &mut Outcome) -> Option<Quiet> {
     sieve.finish(1_000).filter(|_| timed)
 }
 
-/// The share of its schedule that a stream has sent or could not have sent. So many records were `due_last`, in the last second.
-pub(super) fn sent_share(stream: &Stream, measured: &Measured, due_last: u64) -> f64 {
+/// The share of its schedule that a stream has sent or could not have sent. So many records were `due_last`, in the second before `end_s`.
+pub(super) fn sent_share(stream: &Stream, measured: &Measured, end_s: u32, due_last: u64) -> f64 {
     let Counts { scheduled, sent, .. } = measured.counts;
     if stream.load.rate.is_none() || scheduled == 0 {
         return 1.0;
@@ -110,8 +110,12 @@ pub(super) fn sent_share(stream: &Stream, measured: &Measured, due_last: u64) ->
     // So may one round of each producer, which is much of a thin stream.
     let round = stream.producers.batches.as_ref().map_or(0.0, |batches| batches.at_once * batches.mean_records());
     // A run that ends in a burst may be as many milliseconds behind as one with a constant rate.
-    let burst = (due_last as f64 - scheduled as f64 / measured.seconds).max(0.0) * (BEHIND_SHARE * measured.seconds).min(1.0);
-    let excused = round * f64::from(stream.producers.count) + if stream.load.shape == Shape::Constant { 0.0 } else { burst };
+    let behind_s = (BEHIND_SHARE * measured.seconds).min(1.0);
+    let burst = match stream.load.has_short_steps() {
+        true => stream.load.records_in(f64::from(end_s) - behind_s..f64::from(end_s)) - scheduled as f64 / measured.seconds * behind_s,
+        false => (due_last as f64 - scheduled as f64 / measured.seconds) * behind_s,
+    };
+    let excused = round * f64::from(stream.producers.count) + if stream.load.shape == Shape::Constant { 0.0 } else { burst.max(0.0) };
     (share + lingering + excused / scheduled as f64).min(1.0).max(share)
 }
 
@@ -191,10 +195,9 @@ pub(super) fn of_stream(scenario: &Scenario, stream: &Stream, result: &RunResult
             waited(generator)
         ));
     }
-    if p.count > 0 && measured.counts.acked == 0 {
-        // One of many streams may have nothing to send in a short run.
-        let list = if measured.counts.scheduled == 0 && scenario.streams.len() > 1 { &mut v.notes } else { &mut v.reasons };
-        list.push("no record was acknowledged in the measured phase".to_string());
+    // One of many streams may have nothing to send in a short run, which has a note.
+    if p.count > 0 && measured.counts.acked == 0 && (measured.counts.scheduled > 0 || scenario.streams.len() == 1) {
+        v.reasons.push("no record was acknowledged in the measured phase".to_string());
     }
     if delivery.failed > 0 && scenario.restart.is_none() {
         v.reasons.push(format!("{} records were given up", delivery.failed));

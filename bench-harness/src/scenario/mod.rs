@@ -3,7 +3,7 @@
 //! `parse` reads files and overrides, and `reader` types their values. `settings`, `values`, `extent` and `neighbour` have the keys and
 //! their limits, `committed` the built-in scenarios. `heading` says what a scenario runs, and `show` prints it.
 //! A scenario has one or more of `stream`, whose tables `stream_keys` reads. `value_pool` has the values of a load whose records differ,
-//! and `batches` the records that are due together.
+//! `batches` the records that are due together, and `rates` the rate over time.
 //!
 //! Other files become keys of a scenario (`import`): OpenMessaging Benchmark's `workload` and `driver`, which are `yaml`, and the
 //! `client_settings` of a driver or of `-F`, with the `client_defaults` for what `-F` leaves out.
@@ -18,6 +18,7 @@ mod heading;
 mod import;
 mod neighbour;
 mod parse;
+mod rates;
 mod reader;
 mod settings;
 mod show;
@@ -285,9 +286,11 @@ pub enum Shape {
     /// A recorded list of rates, records per second, one per interval; starts over at its end.
     Replay {
         /// The rates.
-        rates: Vec<f64>,
+        rates: Arc<[f64]>,
         /// Seconds of each.
         each_s: f64,
+        /// The second of the list at which the schedule begins; below 0 it counts from the end.
+        from_s: f64,
     },
 }
 

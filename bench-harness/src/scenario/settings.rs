@@ -136,6 +136,7 @@ pub(super) fn build(r: &mut Reader, name: &str, named: &[String]) -> Result<Scen
         return Err(r.complain("scale", "needs a rate to multiply; add --rate"));
     }
     scenario.scale_by(scale);
+    scenario.aim_at_busiest();
     if scenario.streams.iter().any(|stream| stream.load.highest_rate().is_some_and(|rate| scale > 1.0 && rate > 1e9)) {
         return Err(r.complain("scale", "makes a rate of more than 1e9 records/s"));
     }
@@ -236,7 +237,7 @@ fn load(r: &mut Reader, record_bytes: u32) -> Result<Load, String> {
     let each_s = r.float("load.each_s", 1.0, 0.01..=86_400.0, "step, replay: duration of each entry, seconds")?;
     let factors = r.floats("load.factors", &[], 0.0..=1e6, "step: factors of the rate in order; the last one stays")?;
     let rates =
-        r.floats("load.rates", &[], 0.0..=1e9, "replay: records per second in order, then from the start again; needs no other key")?;
+        r.floats("load.rates", &[], 0.0..=1e9, "replay: records per second in order, then again; a shorter run gets the busiest part")?;
     let amplitude = r.float("load.amplitude", 0.5, 0.0..=1.0, "sine: amplitude as a share of the rate")?;
     let period_s = r.float("load.period_s", 10.0, 0.1..=86_400.0, "sine, burst: seconds")?;
     let factor = r.float("load.burst_factor", 10.0, 0.0..=1e6, "burst: factor of the rate during a burst")?;
@@ -248,7 +249,7 @@ fn load(r: &mut Reader, record_bytes: u32) -> Result<Load, String> {
         "burst" if burst_s >= period_s => return Err(r.complain("load.burst_s", "a burst must be shorter than load.period_s")),
         "burst" => Shape::Burst { factor, burst_s, period_s },
         "replay" if !rates.iter().any(|f| *f > 0.0) => return Err(r.complain("load.rates", "a replay needs a rate above 0")),
-        "replay" => Shape::Replay { rates, each_s },
+        "replay" => Shape::Replay { rates: rates.into(), each_s, from_s: 0.0 },
         _ => Shape::Constant,
     };
     if has_only_rates && matches!(shape, Shape::Replay { .. }) {

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::{Consumers, Load, Producers, Scenario, Shape, Topic};
-use crate::number::number;
-use crate::result::validity::NOTE_ON_LOAD;
 
 /// Topics, and the clients that write to and read them.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,31 +34,6 @@ impl Stream {
     /// What its keys begin with in a scenario.
     pub(crate) fn prefix(&self) -> String {
         if self.name.is_empty() { String::new() } else { format!("streams.{}.", self.name) }
-    }
-}
-
-impl Load {
-    /// Records per second in the long run, or over all steps; `None` for a closed loop.
-    pub(crate) fn mean_rate(&self) -> Option<f64> {
-        let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len().max(1) as f64;
-        self.rate.map(|rate| match &self.shape {
-            Shape::Constant | Shape::Sine { .. } => rate,
-            Shape::Step { factors, .. } => rate * mean(factors),
-            Shape::Burst { factor, burst_s, period_s } => rate * (1.0 + (factor - 1.0) * burst_s / period_s),
-            Shape::Replay { rates, .. } => mean(rates),
-        })
-    }
-
-    /// The same at the busiest moment.
-    pub(crate) fn highest_rate(&self) -> Option<f64> {
-        let highest = |values: &[f64]| values.iter().copied().fold(0.0, f64::max);
-        self.rate.map(|rate| match &self.shape {
-            Shape::Constant => rate,
-            Shape::Sine { amplitude, .. } => rate * (1.0 + amplitude),
-            Shape::Step { factors, .. } => rate * highest(factors),
-            Shape::Burst { factor, .. } => rate * factor.max(1.0),
-            Shape::Replay { rates, .. } => highest(rates),
-        })
     }
 }
 
@@ -105,7 +78,7 @@ impl Scenario {
             *rate *= factor;
             self.settings.insert(format!("{prefix}load.rate"), rate.to_string());
             if let Shape::Replay { rates, .. } = &mut stream.load.shape {
-                rates.iter_mut().for_each(|rate| *rate *= factor);
+                *rates = rates.iter().map(|rate| rate * factor).collect();
                 self.settings.insert(format!("{prefix}load.rates"), format!("{rates:?}"));
             }
         }
@@ -118,16 +91,6 @@ impl Scenario {
             self.settings.insert("load.rate".to_owned(), rate.to_string());
             self.settings.insert("producers.count".to_owned(), self.producer_count().to_string());
         }
-    }
-
-    /// Says that the measured phase is too short for a stream's list of rates, if it may miss the busiest.
-    pub(crate) fn note_on_rates(&self, stream: &Stream) -> Option<String> {
-        let Shape::Replay { rates, each_s } = &stream.load.shape else { return None };
-        let entries = (f64::from(self.warmup_s) / each_s) as usize..(f64::from(self.warmup_s + self.duration_s) / each_s).ceil() as usize;
-        let reached = entries.take(rates.len()).map(|entry| rates[entry % rates.len()]).fold(0.0, f64::max);
-        let highest = stream.load.highest_rate().filter(|highest| *highest > reached)?;
-        let [reached, highest, seconds] = [reached, highest, (rates.len() as f64 * each_s).ceil()].map(number);
-        Some(format!("{NOTE_ON_LOAD}the measured seconds reach {reached} of its {highest} records/s; all rates take {seconds} s"))
     }
 
     /// The keys in force, as if this stream were the only one.

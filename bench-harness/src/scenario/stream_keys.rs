@@ -169,8 +169,8 @@ mod tests {
         assert_eq!(seen(&[]), [(10.0, 100, 3), (40.0, 300, 2)]);
         assert_eq!(seen(&["scale=3", "topic.replication=1", "producers.value_bytes=50"]), [(30.0, 50, 1), (120.0, 50, 1)]);
         assert_eq!(seen(&["streams.a.topic.load.rate=7", "streams.a.topic.replication=1"]), [(10.0, 100, 1), (7.0, 300, 2)]);
-        let note = |set: &[&str]| read(TEXT, set).map(|scenario| scenario.note_on_rates(&scenario.streams[1])).unwrap();
-        assert!(note(&["duration_s=1"]).is_none() && note(&["duration_s=1", "warmup_s=2"]).unwrap().contains("reach 20 of its 60"));
+        let note = |set: &[&str]| read(TEXT, set).map(|scenario| scenario.streams[1].note_on_part(2..3, 1)).unwrap();
+        assert!(note(&["duration_s=1", "warmup_s=2"]).is_none() && note(&[]).unwrap().contains("reach 20 of its 60"));
         let bytes = |set: &[&str]| read(TEXT, set).unwrap().bytes_max().unwrap();
         assert_eq!([bytes(&[]), bytes(&["scale=2"])], [1, 2].map(|scale| scale * 35 * (10 * 180 + 60 * 380)));
     }

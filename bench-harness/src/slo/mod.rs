@@ -200,6 +200,7 @@ pub(crate) fn at_rate(scenario: &Scenario, rate: f64, objective: &Objective, pla
         scenario.warmup_s = plan.warmup_s;
         scenario.warmup_max_s = plan.warmup_s;
     }
+    scenario.fit_whole_load(TRIAL_SECONDS_MAX as u32);
     scenario
 }
 
@@ -301,7 +302,7 @@ mod tests {
         let plan = Plan { floor: 10.0, ceiling: 1e6, trial_s: 10, warmup_s: 2 };
         let trial = at_rate(&scenario, 4_000.0, &Objective::parse("p99(produce, thin) < 5ms").expect("parses"), &plan, false);
         assert_eq!((base_rate(&scenario), trial.scale, trial.duration_s), (Some(1_000.0), 4.0, 30));
-        assert_eq!(trial.streams[0].load.shape, Shape::Replay { rates: vec![3_920.0, 4_000.0], each_s: 1.0 });
+        assert_eq!(trial.streams[0].load.shape, Shape::Replay { rates: [3_920.0, 4_000.0].into(), each_s: 1.0, from_s: 0.0 });
         let refusal = |text| check(&scenario, &Objective::parse(text).expect("parses"), &plan).expect_err(text).to_string();
         assert!(refusal("errors(think) == 0").ends_with("there is no stream think, only bursts, thin"));
         assert!(refusal("p50(e2e, thin) < 1s").contains("the stream thin needs [consumers.NAME]"));
