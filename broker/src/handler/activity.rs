@@ -39,5 +39,11 @@ pub(super) async fn answer(shard: &Shard, gate: &Gate<'_>, question: &[u8]) -> F
         }
         pace.step().await;
     }
+    for (topic, records) in std::mem::take(&mut activity.acks) {
+        if gate.sees(ResourceType::Topic, &topic) {
+            activity.acks.insert(topic, records);
+        }
+        pace.step().await;
+    }
     Ok(encoded(*activity).await)
 }

@@ -31,6 +31,8 @@ pub enum Subject {
     Node,
     /// The history of a group's lag.
     Group(String),
+    /// The `acks` of each topic that the client may describe. Releases before 0.4.0 refuse the question.
+    Acks,
 }
 
 /// Traffic per second. Bytes are those of record batches as they are stored, without replication.
@@ -74,6 +76,9 @@ pub struct NodeActivity {
     pub traffic: Vec<(i64, Option<Rates>)>,
     /// The group's lag at each time, by topic.
     pub lags: BTreeMap<String, Vec<(i64, f32)>>,
+    /// For [`Subject::Acks`]: the records since the node's start that came with 0, with 1 and with all, by topic.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub acks: BTreeMap<String, [u64; 3]>,
 }
 
 /// The answers of a cluster.

@@ -59,6 +59,11 @@ impl ShardMetrics {
         });
     }
 
+    /// Counts that appended records came with acks=1, or else with acks=0.
+    pub(crate) fn appended_without_all_acks(&self, topic: TopicId, records: u64, is_answered: bool) {
+        self.traffic(topic, |traffic| traffic.records_by_acks[usize::from(is_answered)] += records);
+    }
+
     /// Counts one partition of a fetch response.
     pub fn fetched(&self, topic: TopicId, bytes: u64) {
         self.fetched_from(topic, 1, bytes);
@@ -101,7 +106,7 @@ mod tests {
             metrics.fetched(topic, 10);
         }
         assert_eq!((metrics.counter(Counter::RecordsAppended), metrics.counter(Counter::BytesFetched)), (9, 30));
-        let traffic = Traffic { bytes_in: 200, records_in: 6, produces: 2, bytes_out: 20, fetches: 2, refused: 0 };
+        let traffic = Traffic { bytes_in: 200, records_in: 6, produces: 2, bytes_out: 20, fetches: 2, ..Traffic::default() };
         assert_eq!(metrics.topics(|topic| topic == kept), [(kept, traffic)]);
         assert_eq!(metrics.topics(|_| true).len(), 1, "a topic that is gone is forgotten");
     }

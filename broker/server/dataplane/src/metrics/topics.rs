@@ -19,6 +19,8 @@ pub struct Traffic {
     pub bytes_in: u64,
     /// Records in them.
     pub records_in: u64,
+    /// Those of them that came with acks=0, and with acks=1.
+    pub records_by_acks: [u64; 2],
     /// Batches appended: one per partition of a produce request.
     pub produces: u64,
     /// Bytes of batches in fetch responses.
@@ -34,6 +36,7 @@ impl Traffic {
     pub fn add(&mut self, other: &Traffic) {
         self.bytes_in += other.bytes_in;
         self.records_in += other.records_in;
+        self.records_by_acks = [0, 1].map(|acks| self.records_by_acks[acks] + other.records_by_acks[acks]);
         self.produces += other.produces;
         self.bytes_out += other.bytes_out;
         self.fetches += other.fetches;

@@ -301,6 +301,8 @@ pub(super) fn append<D: Disk>(
                 partition.count_produce(batch.size_bytes());
                 partition.appended(appended.base_offset, batch.size_bytes());
                 if acks != Acks::All {
+                    let records = batch.header().record_count as u64;
+                    partitions.metrics().appended_without_all_acks(partition.id.topic, records, acks == Acks::Leader);
                     partition.time_unreadable(appended.last_offset.next(), acks == Acks::None);
                 }
                 if let Some(replicator) = partitions.replicator() {

@@ -72,11 +72,18 @@ pub(in crate::shard) async fn answer(shard: &Shard, subject: &Subject) -> Option
             None => return Some(answer),
             found => found,
         },
-        Subject::Topics | Subject::Node => None,
+        Subject::Topics | Subject::Node | Subject::Acks => None,
     };
     let now = counters(&topic_metrics::of_node(shard).await?).await;
-    let present = trends.borrow().present(&now);
     let mut pace = Pace::new();
+    if *subject == Subject::Acks {
+        for (topic, Traffic { records_in, records_by_acks: [none, leader], .. }) in now.topics {
+            answer.acks.extend(image.topic_name(topic).map(|name| (name.to_string(), [none, leader, records_in - none - leader])));
+            pace.step().await;
+        }
+        return Some(answer);
+    }
+    let present = trends.borrow().present(&now);
     for (topic, rates) in present.into_iter().filter(|(topic, _)| only.is_none_or(|only| only == *topic)) {
         match subject {
             Subject::Topics => answer.topics.extend(image.topic_name(topic).map(|name| (name.to_string(), rates))),
