@@ -1,6 +1,6 @@
 //! Puts similar topics into one stream, and more if there would be too many streams. Pure.
 
-use super::profile::{Profile, Settings};
+use super::profile::{Profile, Settings, usual_acks};
 
 /// Topics that a scenario treats alike. The first stands for all where they differ in kind.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct Stream<'a> {
 #[derive(Debug)]
 struct Traits<'a> {
     settings: &'a Option<Settings>,
-    kinds: [usize; 6],
+    kinds: [usize; 7],
     /// Logarithms, scaled so that a difference of 1 is no longer alike. The first is that of the rate.
     sizes: [f64; 7],
 }
@@ -32,6 +32,7 @@ impl<'a> Traits<'a> {
             is_keyed.into(),
             is_idempotent.into(),
             is_transactional.into(),
+            usual_acks(topic.acks).unwrap_or(2),
         ];
         let hottest = if topic.is_skewed { topic.shares[0] * topic.shares.len() as f64 } else { 1.0 };
         // The summands keep differences among small figures, which cost little and are much by chance, from counting.

@@ -4,16 +4,20 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `source`, `survey` | the requests and their limits; the order in which they are made |
+//! | `source`, `budget` | the requests; what they cost the brokers |
+//! | `survey`, `lookups` | the order in which they are made; the steps that look offsets up by time |
 //! | `sampler`, `walk` | which batches to fetch; which offsets to look up |
 //! | `tally`, `mix`, `keys`, `together` | what the batches show: sums, sizes, the skew of keys, requests and transactions |
-//! | `timeline` | the rate over time |
+//! | `timeline`, `excerpt` | the rate over time; its busiest part, with the bursts within a second |
 //! | `profile`, `merge` | one topic's traffic; similar topics as one stream |
 //! | `text`, `notes` | the file; what it says of single topics |
 //!
-//! Only `source` and `survey` do I/O.
+//! Only `source`, `survey` and `lookups` do I/O.
 
+mod budget;
+mod excerpt;
 mod keys;
+mod lookups;
 mod merge;
 mod mix;
 mod notes;
@@ -29,7 +33,7 @@ mod walk;
 
 use std::collections::BTreeMap;
 
-pub(crate) use survey::{Step, survey};
+pub(crate) use survey::{Failure, Step, survey};
 pub(crate) use text::write;
 
 /// How far a timestamp may be from the arrival of its record: producers wait and retry, and clocks differ.
@@ -40,6 +44,8 @@ const SLACK_MS: i64 = 10_000;
 pub(crate) struct Request {
     /// The time before now.
     pub(crate) last_s: u32,
+    /// The longest scenario.
+    pub(crate) duration_s: u32,
     /// How long the ends of the logs are watched.
     pub(crate) watch_s: u32,
     /// Names, or their beginnings followed by `*`. None stands for all.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::excerpt::Excerpt;
 use super::keys::KeySample;
 use super::notes::Notes;
 use super::sampler::Sampler;
 use super::tally::Sums;
-use super::timeline::{Period, Timeline};
+use super::timeline::{Span, Timeline};
 
 const NEVER: &str = "9223372036854775807";
 /// Coreline's own, which Kafka would refuse.
@@ -68,7 +69,7 @@ pub(crate) struct Traffic {
     /// The end of the captured time.
     pub(super) end_ms: i64,
     /// `None` if no topic has traffic.
-    pub(super) period: Option<Period>,
+    pub(super) excerpt: Option<Excerpt>,
     /// The topics with traffic, the one with the most bytes first.
     pub(super) profiles: Vec<Profile>,
     /// The topics without, each with its partitions.
@@ -76,6 +77,8 @@ pub(crate) struct Traffic {
     pub(crate) notes: Notes,
     pub(crate) fetched_bytes: u64,
     pub(crate) lookups: u64,
+    /// What the brokers have read for both.
+    pub(crate) spent_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -89,6 +92,10 @@ pub(super) struct Profile {
     /// The skew is more than chance.
     pub(super) is_skewed: bool,
     pub(super) timeline: Timeline,
+    /// Its offsets in the fine ticks of the excerpt, if those were looked up.
+    pub(super) detail: Option<Vec<Span>>,
+    /// Its records with acks=0, with acks=1 and with acks=all, as far as the brokers tell.
+    pub(super) acks: [u64; 3],
     /// Records per second: the mean, and in the busiest step.
     pub(super) rate: f64,
     pub(super) peak: f64,
@@ -146,6 +153,11 @@ impl Sample {
     pub(super) fn record_share(&self) -> f64 {
         self.sums.records / self.sums.offsets()
     }
+}
+
+/// The index of the `acks` that most of these records have, if there are any.
+pub(super) fn usual_acks(records: [u64; 3]) -> Option<usize> {
+    (0..3).filter(|acks| records[*acks] > 0).max_by_key(|acks| records[*acks])
 }
 
 impl Profile {

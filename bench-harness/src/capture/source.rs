@@ -3,20 +3,22 @@
 //! No request names a topic to Metadata or asks for a coordinator of its own, so none can create a topic. A partition that keeps failing
 //! is given up, and the capture goes on without it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::OffsetAt;
 use coreline_client::{ClientError, Cluster, Settings, To, text, topic_name};
+use coreline_health::activity::{NodeActivity, Subject, TAG};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest, ListOffsetsRequest};
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeConfigsRequest, FetchRequest, ListOffsetsRequest};
 
 use super::Request;
+use super::budget::Budget;
 use super::profile::{SETTINGS, Settings as TopicSettings};
 use super::sampler::{Fetched, RESPONSE_BYTES, Want};
 use crate::interrupt::{self, Flag};
@@ -35,9 +37,7 @@ pub(super) struct Source {
     pub(super) topics: Vec<Topic>,
     /// The partitions that were given up, with their last error.
     pub(super) lost: BTreeMap<Place, ErrorCode>,
-    pub(super) fetched_bytes: u64,
-    pub(super) lookups: u64,
-    bytes_max: u64,
+    pub(super) budget: Budget,
     bytes_per_s_max: u64,
     flag: Flag,
 }
@@ -56,23 +56,28 @@ impl Source {
         Ok(Source {
             cluster,
             leaders: BTreeMap::new(),
+            budget: Budget::new(request.bytes_max, topics.len()),
             topics,
             lost: BTreeMap::new(),
-            fetched_bytes: 0,
-            lookups: 0,
-            bytes_max: request.bytes_max,
             bytes_per_s_max: request.bytes_per_s_max,
             flag: Flag::clone(flag),
         })
     }
 
-    pub(super) fn bytes_left(&self) -> u64 {
-        self.bytes_max.saturating_sub(self.fetched_bytes)
-    }
-
-    /// How many lookups the rates over time may take.
-    pub(super) fn lookups_max(&self) -> u64 {
-        (self.bytes_max / LOOKUP_BYTES).clamp(LOOKUPS_MIN, LOOKUPS_MAX)
+    /// By topic: its records with acks=0, with acks=1 and with acks=all. Only Coreline tells them, from 0.4.0 on.
+    pub(super) fn acks(&mut self) -> Vec<[u64; 3]> {
+        let mut all = vec![[0; 3]; self.topics.len()];
+        let leaders = self.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader);
+        let leaders = Vec::from_iter(BTreeSet::from_iter(leaders.filter(|node| *node >= 0)));
+        let question = Bytes::from(serde_json::to_vec(&Subject::Acks).expect("it is a word"));
+        let ask = |_, _| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, question.clone());
+        let answers = self.cluster.briefly(|cluster| cluster.call_each(&leaders, ask)).into_iter().flatten();
+        let told = answers.filter_map(|answer| serde_json::from_slice::<NodeActivity>(answer.unknown_tagged_fields.get(&TAG)?).ok());
+        for (name, records) in told.flat_map(|node| node.acks) {
+            let Some(topic) = index_of(&self.topics, &name) else { continue };
+            all[topic] = [0, 1, 2].map(|acks| records[acks].saturating_add(all[topic][acks]));
+        }
+        all
     }
 
     /// The settings that matter, by topic; `None` where the user may not read them.
@@ -100,31 +105,43 @@ impl Source {
 
     /// ListOffsets, each partition with a time of its own. Partitions that were given up are missing.
     pub(super) fn offsets(&mut self, asks: Vec<(Place, i64)>) -> Result<BTreeMap<Place, OffsetAt>, ClientError> {
-        let began = Instant::now();
+        let (mut all, mut rest) = (BTreeMap::new(), &asks[..]);
         // The start and the end of a log are in memory.
-        let lookups = asks.iter().filter(|(_, time)| *time >= 0).count() as u64;
-        let found = self.ask(asks, |cluster, node, topics, asks| {
-            let mut answers = Vec::new();
-            for some in asks.chunks(AT_ONCE) {
-                answers.extend(list_offsets(cluster, node, topics, some)?);
-            }
-            Ok(answers)
-        })?;
-        self.lookups += lookups;
-        self.keep_rate(began, lookups * LOOKUP_BYTES)?;
-        Ok(found)
+        let is_lookup = |time: &i64| *time >= 0;
+        while !rest.is_empty() {
+            let (began, mut bytes) = (Instant::now(), 0);
+            let fits_a_second = |((topic, _), time): &&(Place, i64)| {
+                bytes += if is_lookup(time) { self.budget.lookup_bytes(*topic) } else { 0 };
+                bytes <= self.bytes_per_s_max
+            };
+            let some;
+            (some, rest) = rest.split_at(rest.iter().take_while(fits_a_second).count().max(1));
+            let found = self.ask(some.to_vec(), |cluster, node, topics, asks| {
+                let mut answers = Vec::new();
+                for some in asks.chunks(AT_ONCE) {
+                    answers.extend(list_offsets(cluster, node, topics, some)?);
+                }
+                Ok(answers)
+            })?;
+            let lookups = some.iter().filter(|(_, time)| is_lookup(time));
+            let bytes =
+                lookups.map(|(place, _)| self.budget.count_lookup(place.0, found.get(place).is_some_and(|at| at.offset >= 0))).sum();
+            self.keep_rate(began, bytes)?;
+            all.extend(found);
+        }
+        Ok(all)
     }
 
-    /// One fetch from each leader. Earlier partitions are served first.
-    pub(super) fn fetch(&mut self, asks: Vec<(Place, Want)>) -> Result<BTreeMap<Place, Fetched>, ClientError> {
+    /// One fetch from each leader, of about `bytes_left` at most. Earlier partitions are served first.
+    pub(super) fn fetch(&mut self, asks: Vec<(Place, Want)>, bytes_left: u64) -> Result<BTreeMap<Place, Fetched>, ClientError> {
         let began = Instant::now();
         let mut nodes: Vec<i32> = asks.iter().map(|(place, _)| self.leader(*place)).collect();
         nodes.sort_unstable();
         nodes.dedup();
-        let bytes_max = (self.bytes_left().min(self.bytes_per_s_max) / nodes.len().max(1) as u64).min(RESPONSE_BYTES as u64) as usize;
+        let bytes_max = (bytes_left.min(self.bytes_per_s_max) / nodes.len().max(1) as u64).min(RESPONSE_BYTES as u64) as usize;
         let found = self.ask(asks, |cluster, node, topics, asks| fetch(cluster, node, topics, asks, bytes_max))?;
         let bytes = found.values().map(|fetched| fetched.bytes.len() as u64).sum();
-        self.fetched_bytes += bytes;
+        self.budget.fetched_bytes += bytes;
         self.keep_rate(began, bytes)?;
         Ok(found)
     }
@@ -281,10 +298,5 @@ fn fetch(cluster: &mut Cluster, node: i32, topics: &[Topic], asks: &[(Place, Wan
 
 /// Topics or partitions in one request.
 const AT_ONCE: usize = 1_000;
-/// What a lookup by time counts as: a broker reads half of an index interval for it, 2 KiB.
-const LOOKUP_BYTES: u64 = 2 << 10;
-const LOOKUPS_MIN: u64 = 20_000;
-/// The answers are kept in memory.
-const LOOKUPS_MAX: u64 = 2_000_000;
 /// Together as long as Kafka needs to replace a dead leader.
 const RETRY_PAUSES_MS: [u64; 5] = [200, 800, 2_000, 3_000, 4_000];

@@ -12,13 +12,15 @@ use coreline_client::{ClientError, Settings as ClientSettings};
 use coreline_text::figures::{count, show_bytes};
 use coreline_wire::ErrorCode;
 
+use super::excerpt::Excerpt;
+use super::lookups::{self, Route};
 use super::notes::Notes;
 use super::profile::{GroupKind, Profile, Reader, Sample, Settings, Traffic, skew};
 use super::sampler::{RESPONSE_BYTES, Sampler};
 use super::source::{Place, Source, index_of, place_of};
 use super::tally::Rank;
 use super::timeline::{Grid, Period, Timeline};
-use super::walk::{self, Leg, Walk};
+use super::walk::{Leg, Walk};
 use super::{Request, SLACK_MS};
 use crate::clock::unix_ms;
 use crate::interrupt::Flag;
@@ -30,13 +32,22 @@ pub(crate) enum Step<'a> {
     Advanced(&'a str),
 }
 
+/// Why there is no capture.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(
+        "finding that time in {partitions} partitions makes the brokers read about {}, and leaves too little of --max-bytes for the rest; \
+         name fewer --topics, or use --max-bytes {}MiB",
+        show_bytes(*.bytes as i64),
+        (2 * *.bytes).div_ceil(1 << 20)
+    )]
+    TooCostly { partitions: usize, bytes: u64 },
+}
+
 /// Reads the cluster.
-pub(crate) fn survey(
-    settings: ClientSettings,
-    request: &Request,
-    flag: &Flag,
-    show: &mut dyn FnMut(Step<'_>),
-) -> Result<Traffic, ClientError> {
+pub(crate) fn survey(settings: ClientSettings, request: &Request, flag: &Flag, show: &mut dyn FnMut(Step<'_>)) -> Result<Traffic, Failure> {
     // The load on internal topics comes from the groups and transactions of the others.
     let is_chosen = |topic: &Topic| {
         let is_named = request.topics.is_empty() || request.topics.iter().any(|pattern| matches(pattern, &topic.name));
@@ -57,7 +68,7 @@ pub(crate) fn survey(
     survey.leave_out_what_is_gone()?;
     let grid = survey.walk()?;
     survey.list_readers()?;
-    Ok(survey.finish(grid))
+    Ok(survey.finish(grid)?)
 }
 
 fn matches(pattern: &str, name: &str) -> bool {
@@ -126,6 +137,11 @@ impl Seen {
         self.logs.iter().enumerate().filter(|_| self.undated.is_none()).filter_map(leg).collect()
     }
 
+    fn route(&self, topic: usize) -> Option<Route> {
+        let batch_records = self.sampler.as_ref().map_or(1.0, |sampler| sampler.tally.sums.batch_records.mean().max(1.0));
+        Some(Route { topic, legs: self.legs(), batch_records, is_thinned: self.is_thinned() }).filter(|route| !route.legs.is_empty())
+    }
+
     fn is_thinned(&self) -> bool {
         self.sampler.as_ref().is_some_and(Sampler::is_thinned)
     }
@@ -177,13 +193,32 @@ impl Survey<'_> {
         Ok(())
     }
 
-    fn find_time(&mut self) -> Result<(), ClientError> {
+    fn find_time(&mut self) -> Result<(), Failure> {
         (self.show)(Step::Began(&format!("finding the last {} s in the logs", self.request.last_s)));
         for ((topic, partition), start) in self.offsets(|_, log| (log.watched.end > 0).then_some(EARLIEST))? {
             self.topics[topic].logs[partition].start = start.offset;
         }
+        self.check_cost()?;
         let start_ms = self.times.start;
-        self.find_first(|_, log| (log.watched.start > log.start).then_some(start_ms))
+        Ok(self.find_first(|_, log| (log.watched.start > log.start).then_some(start_ms))?)
+    }
+
+    /// Each partition with records takes a lookup, and another if it got some during the watch. No limit can spare the brokers those.
+    fn check_cost(&mut self) -> Result<(), Failure> {
+        let last_batch = |(index, topic): (usize, &Seen)| {
+            let (partition, log) = topic.logs.iter().enumerate().max_by_key(|(_, log)| log.watched.end - log.start)?;
+            (log.watched.end > log.start).then_some(((index, partition), log.watched.end - 1))
+        };
+        let mut lasts = Vec::from_iter(self.topics.iter().enumerate().filter_map(last_batch));
+        lasts.sort_by_key(|((topic, _), _)| Reverse(self.topics[*topic].logs.len()));
+        lookups::size_batches(&mut self.source, lasts)?;
+        let (mut partitions, mut bytes, budget) = (0, 0, &self.source.budget);
+        for (index, log) in self.topics.iter().enumerate().flat_map(|(index, topic)| topic.logs.iter().map(move |log| (index, log))) {
+            let lookups = u64::from(log.watched.start > log.start) + u64::from(!log.watched.is_empty());
+            partitions += usize::from(lookups > 0);
+            bytes += lookups * budget.lookup_bytes(index);
+        }
+        if bytes > budget.bytes_max / 4 * 3 { Err(Failure::TooCostly { partitions, bytes }) } else { Ok(()) }
     }
 
     fn find_first(&mut self, time: impl Fn(&Seen, &Log) -> Option<i64>) -> Result<(), ClientError> {
@@ -232,12 +267,14 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Busier topics get more of the bytes, and are first while these last.
+    /// It gets half of the bytes that are left. Busier topics get more of them, and are first while they last.
     fn sample(&mut self) -> Result<(), ClientError> {
         let offsets: Vec<f64> = self.topics.iter().map(Seen::offsets).collect();
         let mut order: Vec<usize> = (0..self.topics.len()).filter(|topic| offsets[*topic] > 0.0).collect();
         order.sort_by(|a, b| offsets[*b].total_cmp(&offsets[*a]));
-        let limits = [self.request.bytes_max, self.request.bytes_per_s_max].map(|bytes| show_bytes(bytes as i64));
+        let bytes_max = self.source.budget.part(2);
+        let fetched_max = self.source.budget.fetched_bytes + bytes_max;
+        let limits = [bytes_max, self.request.bytes_per_s_max].map(|bytes| show_bytes(bytes as i64));
         (self.show)(Step::Began(&format!("sampling {}: at most {} at {}/s", count(order.len(), "topic"), limits[0], limits[1])));
         for (rank, index) in order.iter().enumerate() {
             let topic = &mut self.topics[*index];
@@ -247,7 +284,7 @@ impl Survey<'_> {
         let mut queue: BTreeSet<(u64, Reverse<u64>, usize)> =
             order.iter().map(|topic| (0, Reverse(offsets[*topic] as u64), *topic)).collect();
         let mut plain = Vec::new();
-        while !queue.is_empty() && self.source.bytes_left() > 0 {
+        while !queue.is_empty() && self.source.budget.fetched_bytes < fetched_max {
             let (mut asks, mut bytes) = (Vec::new(), 0);
             // Most partitions have less than is asked for.
             while bytes < 4 * RESPONSE_BYTES
@@ -257,7 +294,7 @@ impl Survey<'_> {
                 asks.push(((topic, partition), want));
                 bytes += want.bytes;
             }
-            let mut found = self.source.fetch(asks.clone())?;
+            let mut found = self.source.fetch(asks.clone(), fetched_max - self.source.budget.fetched_bytes)?;
             for (place @ (topic, _), _) in asks {
                 let Some(sampler) = &mut self.topics[topic].sampler else { continue };
                 match self.source.lost.get(&place) {
@@ -267,8 +304,11 @@ impl Survey<'_> {
                 }
                 queue.insert(((1e3 * sampler.spent_bytes as f64 / offsets[topic].sqrt()) as u64, Reverse(offsets[topic] as u64), topic));
             }
-            let read = show_bytes(self.source.fetched_bytes as i64);
+            let read = show_bytes(self.source.budget.fetched_bytes as i64);
             (self.show)(Step::Advanced(&format!("{read} read, {} to go", count(queue.len(), "topic"))));
+        }
+        for (topic, bytes) in self.topics.iter().zip(&mut self.source.budget.batch_bytes) {
+            *bytes = topic.sampler.as_ref().and_then(|sampler| sampler.tally.found_batch_bytes()).unwrap_or(*bytes);
         }
         for topic in self.topics.iter_mut().filter(|topic| topic.sampler.as_ref().is_some_and(|own| own.tally.has_made_up_dates())) {
             topic.undated.get_or_insert("most are out of order, or all are the same");
@@ -294,37 +334,37 @@ impl Survey<'_> {
     }
 
     fn walk(&mut self) -> Result<Grid, ClientError> {
-        let legs: Vec<Vec<Leg>> = self.topics.iter().map(Seen::legs).collect();
-        let first_ms = legs.iter().flatten().map(|leg| leg.at.timestamp).min().unwrap_or(self.times.end).min(self.times.end);
-        let grid = Grid::new(first_ms, self.newest_ms().max(self.times.end));
-        let claim = |(topic, legs): (&Seen, &Vec<Leg>)| (topic.offsets().sqrt().max(1.0), walk::cost(legs, grid, 1));
-        let claims: Vec<(f64, u64)> = self.topics.iter().zip(&legs).map(claim).collect();
-        let lookups = walk::divide(self.source.lookups_max(), &claims);
-        let (planned, before) = (lookups.iter().sum::<u64>(), self.source.lookups);
-        (self.show)(Step::Began(&format!("looking up when the records came: at most {planned} offsets")));
-        let mut walking = Vec::new();
-        for (index, legs) in legs.into_iter().enumerate().filter(|(_, legs)| !legs.is_empty()) {
-            let topic = &mut self.topics[index];
-            let batch_records = topic.sampler.as_ref().map_or(1.0, |sampler| sampler.tally.sums.batch_records.mean().max(1.0));
-            topic.walk = Some(Walk::new(legs, grid, lookups[index], batch_records, topic.is_thinned()));
-            walking.push(index);
-        }
-        while !walking.is_empty() {
-            let mut asks = Vec::new();
-            for index in &walking {
-                let lookups = self.topics[*index].walk.iter().flat_map(|walk| walk.lookups(grid));
-                asks.extend(lookups.map(|(partition, time)| ((*index, partition), time)));
-            }
-            let found = self.source.offsets(asks)?;
-            walking.retain(|index| {
-                self.topics[*index].walk.as_mut().is_some_and(|walk| {
-                    walk.take(grid, |partition| found.get(&(*index, partition)).copied());
-                    !walk.is_over()
-                })
-            });
-            (self.show)(Step::Advanced(&format!("{} offsets, {} to go", self.source.lookups - before, count(walking.len(), "topic"))));
+        let routes = Vec::from_iter(self.topics.iter().enumerate().filter_map(|(index, topic)| topic.route(index)));
+        let firsts = routes.iter().flat_map(|route| &route.legs).map(|leg| leg.at.timestamp);
+        let grid = Grid::new(firsts.min().unwrap_or(self.times.end).min(self.times.end), self.newest_ms().max(self.times.end));
+        (self.show)(Step::Began("looking up when the records came"));
+        for (topic, walk) in lookups::walk_all(&mut self.source, routes, grid, &mut |text| (self.show)(Step::Advanced(text)))? {
+            self.topics[topic].walk = Some(walk);
         }
         Ok(grid)
+    }
+
+    /// Looks up the bursts of the excerpt. Each profile comes with its route, if its records of that time are all there.
+    fn look_closely(&mut self, excerpt: Excerpt, profiles: &mut [Profile], routes: Vec<Option<Route>>) -> Result<(), ClientError> {
+        (self.show)(Step::Began(&format!("looking up the bursts of the busiest {} s", excerpt.seconds)));
+        let topics = Vec::from_iter(routes.iter().map(|route| route.as_ref().map(|route| route.topic)));
+        let routes = routes.into_iter().flatten().collect();
+        let mut walks = lookups::walk_excerpt(&mut self.source, routes, excerpt, &mut |text| (self.show)(Step::Advanced(text)))?;
+        for (profile, topic) in profiles.iter_mut().zip(topics).filter_map(|(profile, topic)| Some((profile, topic?))) {
+            let walk = walks.remove(&topic);
+            let averaged = match walk.as_ref().map(Walk::resolution_ms) {
+                Some(ms) if ms <= excerpt.grid.tick_ms() => None,
+                Some(..=100) => Some("Bursts of less than 100 ms"),
+                Some(..=1_000) => Some("Bursts of less than a second"),
+                _ => Some("Bursts"),
+            };
+            if let Some(bursts) = averaged {
+                self.notes
+                    .add(format!("{bursts} are averaged, because the lookups did not suffice (--max-bytes, --topics)"), &profile.name);
+            }
+            profile.detail = walk.map(|walk| walk.spans);
+        }
+        Ok(())
     }
 
     /// The newest timestamp that was sampled and can be trusted.
@@ -391,7 +431,7 @@ impl Survey<'_> {
     }
 
     /// Says what is special about a topic, and whether it is left out.
-    fn note(&mut self, index: usize, topic: &Seen, grid: Grid) -> bool {
+    fn note(&mut self, index: usize, topic: &Seen) -> bool {
         let Topic { name, error, .. } = &self.source.topics[index];
         let errors = Vec::from_iter(self.source.lost.range((index, 0)..(index + 1, 0)).map(|(_, code)| *code));
         let watch_s = self.request.watch_s;
@@ -414,20 +454,17 @@ impl Survey<'_> {
             }
             None => {}
         }
-        if topic.walk.as_ref().is_some_and(|walk| walk.stride > grid.ticks_per_step) {
-            note("Short bursts are averaged, because the lookups did not suffice (--max-bytes, --topics)".to_owned());
-        }
         if topic.sampler.as_ref().is_some_and(|sampler| sampler.tally.unreadable > 0) {
             note("Some batches are damaged, or too large to decompress, and were passed over".to_owned());
         }
         !has_traffic && (topic.undated.is_some() || !errors.is_empty() || topic.logs.is_empty())
     }
 
-    fn finish(mut self, grid: Grid) -> Traffic {
-        let newest_ms = self.newest_ms();
+    fn finish(mut self, grid: Grid) -> Result<Traffic, ClientError> {
+        let (newest_ms, acks) = (self.newest_ms(), self.source.acks());
         let (mut active, mut idle) = (Vec::new(), Vec::new());
         for (index, mut topic) in std::mem::take(&mut self.topics).into_iter().enumerate() {
-            if self.note(index, &topic, grid) {
+            if self.note(index, &topic) {
                 continue;
             }
             // The marker of a transaction that has timed out is no traffic.
@@ -437,12 +474,13 @@ impl Survey<'_> {
                 continue;
             }
             let partitions = topic.ranges().filter(|range| !range.is_empty()).count();
+            let route = topic.route(index).filter(|route| !route.is_thinned);
             let sample = topic.sampler.take().and_then(|sampler| Sample::of(sampler, partitions)).map(Rc::new);
-            active.push((index, topic, sample));
+            active.push((index, topic, sample, route));
         }
-        let samples = Vec::from_iter(active.iter().filter_map(|(_, topic, sample)| Some((topic.offsets(), sample.clone()?))));
-        let mut profiles = Vec::new();
-        for (index, topic, sample) in active {
+        let samples = Vec::from_iter(active.iter().filter_map(|(_, topic, sample, _)| Some((topic.offsets(), sample.clone()?))));
+        let (mut profiles, mut routes) = (Vec::new(), Vec::new());
+        for (index, topic, sample, route) in active {
             let about = &self.source.topics[index];
             let offsets = topic.offsets();
             let sample = sample.or_else(|| {
@@ -450,17 +488,25 @@ impl Survey<'_> {
                 let distance = |other: f64| (other / offsets).max(offsets / other);
                 samples.iter().min_by(|a, b| distance(a.0).total_cmp(&distance(b.0))).map(|(_, sample)| Rc::clone(sample))
             });
-            profiles.extend(sample.map(|sample| topic.into_profile(about, sample, grid, self.request.watch_s)));
+            let Some(sample) = sample else { continue };
+            routes.push((route, topic.known_from_ms));
+            profiles.push(Profile { acks: acks[index], ..topic.into_profile(about, sample, grid, self.request.watch_s) });
         }
         let period = Period::of(profiles.iter().map(|profile| &profile.timeline), grid, self.request.last_s, newest_ms);
         for profile in &mut profiles {
             let rates = period.rates([(&profile.timeline, profile.sample.record_share())].into_iter());
             (profile.rate, profile.peak) = (rates.mean, rates.peak);
         }
+        let excerpt = (!profiles.is_empty()).then(|| Excerpt::busiest(period, &profiles, self.request.duration_s));
+        if let Some(excerpt) = excerpt {
+            let whole =
+                |(route, known_ms): (Option<Route>, Option<i64>)| route.filter(|_| known_ms.is_none_or(|ms| ms <= excerpt.start_ms()));
+            self.look_closely(excerpt, &mut profiles, routes.into_iter().map(whole).collect())?;
+        }
         profiles.sort_by(|a, b| b.bytes_per_s().total_cmp(&a.bytes_per_s()));
-        let Source { fetched_bytes, lookups, .. } = self.source;
-        let period = Some(period).filter(|_| !profiles.is_empty());
-        Traffic { end_ms: self.times.end, period, profiles, idle, notes: self.notes, fetched_bytes, lookups }
+        let budget = &self.source.budget;
+        let (fetched_bytes, lookups, spent_bytes) = (budget.fetched_bytes, budget.lookups, budget.spent_bytes());
+        Ok(Traffic { end_ms: self.times.end, excerpt, profiles, idle, notes: self.notes, fetched_bytes, lookups, spent_bytes })
     }
 }
 
@@ -476,7 +522,7 @@ impl Seen {
         // A partition that is being moved has more for a while.
         let replicas = about.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1).max(1);
         let (name, settings, readers) = (about.name.clone(), self.settings, self.readers);
-        Profile { name, replicas, settings, shares, is_skewed, timeline, rate: 0.0, peak: 0.0, sample, readers }
+        Profile { name, replicas, settings, shares, is_skewed, timeline, detail: None, acks: [0; 3], rate: 0.0, peak: 0.0, sample, readers }
     }
 }
 

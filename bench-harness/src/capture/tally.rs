@@ -123,6 +123,8 @@ pub(super) struct Tally {
     strays: f64,
     /// Batches whose records cannot be read.
     pub(super) unreadable: u64,
+    /// The sum of each batch's stored bytes times its records.
+    bytes_by_records: f64,
 }
 
 /// When a producer was seen.
@@ -149,6 +151,7 @@ impl Tally {
             preceding_ms: i64::MIN,
             strays: 0.0,
             unreadable: 0,
+            bytes_by_records: 0.0,
         }
     }
 
@@ -204,6 +207,7 @@ impl Tally {
         sums.largest_bytes = sums.largest_bytes.max(payload.len() + HEADER_BYTES);
         sums.idempotent_records += if header.has_producer_id() { count as f64 } else { 0.0 };
         sums.transactional_records += if header.attributes.is_transactional() { count as f64 } else { 0.0 };
+        self.bytes_by_records += (count * (stored.len() + HEADER_BYTES)) as f64;
         self.is_seen[partition] = true;
         Some(())
     }
@@ -221,6 +225,12 @@ impl Tally {
             let was_seen_beginning = life.was_seen_beginning || header.base_sequence == 0;
             *life = Life { first_ms: life.first_ms.min(ms), last_ms: life.last_ms.max(ms), was_seen_beginning };
         }
+    }
+
+    /// The stored bytes of the batch that a lookup finds, which is more often one with many records.
+    pub(super) fn found_batch_bytes(&self) -> Option<u64> {
+        let sums = &self.sums;
+        (sums.records > 0.0).then(|| (self.bytes_by_records / sums.records).max(sums.log_bytes() / sums.batches) as u64)
     }
 
     /// Whether most timestamps are out of order or out of the time that was asked for, or all are the same.

@@ -8,22 +8,22 @@ use coreline_text::visible::{harmless, harmless_json};
 use coreline_wire::record::Compression;
 
 use super::Request;
+use super::excerpt::{Excerpt, Replay};
 use super::merge::{Stream, merge};
 use super::mix::{self, rounded};
 use super::notes::names;
-use super::profile::{DURABILITY, GroupKind, Profile, Settings, Traffic};
+use super::profile::{DURABILITY, GroupKind, Profile, Settings, Traffic, usual_acks};
 use super::tally::Sums;
-use super::timeline::{Period, Rates};
 use crate::scenario::VALUE_BYTES_MIN;
 
 /// The scenario; `None` if no topic has traffic.
 pub(crate) fn write(traffic: &Traffic, request: &Request) -> Option<String> {
-    let period = traffic.period?;
+    let excerpt = traffic.excerpt?;
     let streams = merge(&traffic.profiles, request.streams_max);
     let strands_max = STRANDS_MAX / streams.len();
-    let tables: Vec<Table<'_>> = streams.iter().map(|stream| Table::new(stream, period, request, strands_max)).collect();
+    let tables: Vec<Table<'_>> = streams.iter().map(|stream| Table::new(stream, excerpt, request, strands_max)).collect();
     let mut out = Lines::default();
-    head(&mut out, traffic, period, request, &tables);
+    head(&mut out, traffic, excerpt, request, &tables);
     let mut taken = BTreeSet::new();
     for (number, table) in tables.iter().enumerate() {
         let name = if request.is_anonymous { format!("stream-{}", number + 1) } else { table.name() };
@@ -33,21 +33,27 @@ pub(crate) fn write(traffic: &Traffic, request: &Request) -> Option<String> {
     Some(out.0)
 }
 
-fn head(out: &mut Lines, traffic: &Traffic, period: Period, request: &Request, tables: &[Table<'_>]) {
-    let (topics, seconds) = (count(traffic.profiles.len(), "topic"), period.seconds());
+fn head(out: &mut Lines, traffic: &Traffic, excerpt: Excerpt, request: &Request, tables: &[Table<'_>]) {
+    let (topics, seconds) = (count(traffic.profiles.len(), "topic"), excerpt.period.seconds());
     let read = show_bytes(traffic.fetched_bytes as i64);
     out.comment(&format!(
         "The traffic of {topics} in the {} s before {}, from a sample of {read}.",
         request.last_s,
         show_time(traffic.end_ms)
     ));
-    if seconds < request.last_s {
+    if excerpt.seconds < seconds {
+        out.comment(&format!(
+            "The rates are those of its busiest {} s, from {} (--duration).",
+            excerpt.seconds,
+            show_time(excerpt.start_ms())
+        ));
+    } else if seconds < request.last_s {
         out.comment(&format!("Records were seen to come during {seconds} s of that time, and the rates are those of these seconds."));
     }
     out.comment("Topics and groups that the user may not describe, and consumers without a group, cannot be seen.");
     traffic.notes.lines(request.is_anonymous).for_each(|line| out.comment(&line));
     out.line(format!("title = \"Captured traffic of {topics}\""));
-    out.line(format!("duration_s = {}\nwarmup_s = 10", seconds.min(DURATION_S_MAX)));
+    out.line(format!("duration_s = {}\nwarmup_s = 5", excerpt.seconds.min(DURATION_S_MAX)));
     let load: f64 = tables.iter().map(|table| table.peak_batches() / BATCHES_PER_THREAD + table.peak_bytes() / BYTES_PER_THREAD).sum();
     if load > 1.0 {
         out.line(format!("generator.threads = {}", load.ceil().min(16.0)));
@@ -69,7 +75,9 @@ struct Table<'a> {
     request: &'a Request,
     /// Of one second.
     sums: Sums,
-    rates: Rates,
+    replay: Replay,
+    /// Records per second in the busiest step of the whole captured time.
+    highest_rate: f64,
     /// Of each topic.
     partitions: usize,
     strands_max: usize,
@@ -85,12 +93,13 @@ struct Set {
 }
 
 impl<'a> Table<'a> {
-    fn new(stream: &'a Stream<'a>, period: Period, request: &'a Request, strands_max: usize) -> Table<'a> {
+    fn new(stream: &'a Stream<'a>, excerpt: Excerpt, request: &'a Request, strands_max: usize) -> Table<'a> {
         let mut sums = Sums::default();
         stream.topics.iter().for_each(|topic| sums.absorb(&topic.sample.sums, topic.rate.max(1e-6) / topic.sample.sums.records));
-        let rates = period.rates(stream.topics.iter().map(|topic| (&topic.timeline, topic.sample.record_share())));
+        let highest_rate = excerpt.period.rates(stream.topics.iter().map(|topic| (&topic.timeline, topic.sample.record_share()))).peak;
+        let replay = excerpt.replay(&stream.topics);
         let partitions = stream.topics.iter().map(|topic| topic.shares.len()).sum::<usize>() as f64 / stream.topics.len() as f64;
-        Table { stream, first: stream.topics[0], request, sums, rates, partitions: partitions.round() as usize, strands_max }
+        Table { stream, first: stream.topics[0], request, sums, replay, highest_rate, partitions: partitions.round() as usize, strands_max }
     }
 
     /// Of its only topic, or what the names of its topics begin with.
@@ -108,11 +117,16 @@ impl<'a> Table<'a> {
     }
 
     fn peak_batches(&self) -> f64 {
-        self.rates.peak / self.sums.batch_records.mean()
+        self.replay.rates.peak / self.sums.batch_records.mean()
+    }
+
+    /// The records that a producer sends together.
+    fn round_records(&self) -> f64 {
+        self.sums.batch_records.mean() * self.first.sample.batches_at_once.unwrap_or(1.0)
     }
 
     fn peak_bytes(&self) -> f64 {
-        self.rates.peak * self.sums.record_bytes()
+        self.replay.rates.peak * self.sums.record_bytes()
     }
 
     fn write(&self, out: &mut Lines) {
@@ -123,10 +137,19 @@ impl<'a> Table<'a> {
                 if self.request.is_anonymous { String::new() } else { format!(": {}", names(topics.iter().map(|own| &*own.name), 8)) };
             out.comment(&format!("{}{how}{named}.", count(topics.len(), "topic")));
         }
-        let (sums, step_s) = (&self.sums, self.rates.each_s);
+        let (sums, step_s) = (&self.sums, self.replay.rates.each_s);
         let step = if step_s == 1 { "second".to_owned() } else { format!("{step_s} s") };
         let hottest = topics.iter().map(|topic| topic.shares[0] * topic.rate.max(1e-6)).sum::<f64>() / sums.records;
-        out.comment(&format!("Measured: {} records/s, and {} in the busiest {step}.", rounded(self.rates.mean), rounded(self.rates.peak)));
+        out.comment(&format!(
+            "Measured: {} records/s, and {} in the busiest {step}.",
+            rounded(self.replay.rates.mean),
+            rounded(self.replay.rates.peak)
+        ));
+        if self.replay.is_moved {
+            out.comment("It was silent in the busiest seconds of the cluster, so these are its own.");
+        } else if self.highest_rate > 1.2 * self.replay.rates.peak + UNNOTICED_RECORDS {
+            out.comment(&format!("At another moment of the captured time it had {} records/s.", rounded(self.highest_rate)));
+        }
         out.comment(&format!(
             "Bytes per record: {}. Records per batch: {}. Size as stored: {} %. Share of the hottest partition: {} %.",
             rounded(sums.record_bytes()),
@@ -179,6 +202,8 @@ impl<'a> Table<'a> {
     fn write_producers(&self, out: &mut Lines, copies: usize) {
         let topics = self.stream.topics.len();
         let most = (self.strands_max / (topics * self.partitions * copies.max(1))).clamp(1, CLIENTS_MAX);
+        // With fewer rounds than producers, a run could end before any of them has had its turn.
+        let rounds = (self.replay.records() / self.round_records()).round().max(1.0) as usize;
         let given = |key: &str| self.request.given.get(key).map(String::as_str);
         let is_idempotent = self.sums.is_idempotent();
         if is_idempotent {
@@ -188,6 +213,9 @@ impl<'a> Table<'a> {
             let different = ids().collect::<BTreeSet<_>>().len() as f64 / ids().count().max(1) as f64;
             let seen = ((samples().map(|sample| sample.producers_at_once).sum::<usize>() as f64 * different).round() as usize).max(1);
             out.line(match seen {
+                _ if rounds < seen.min(most) => {
+                    format!("producers.count = {rounds}  # {seen} were seen, but not all send in these seconds")
+                }
                 _ if topics > 1 && different > 0.9 && (topics..=CLIENTS_MAX).contains(&seen) => {
                     format!("producers.count = {}\nproducers.per_topic = true", (seen + topics / 2) / topics)
                 }
@@ -198,12 +226,20 @@ impl<'a> Table<'a> {
         } else {
             let assumed = ((self.peak_batches() / BATCHES_PER_PRODUCER).ceil() as usize).clamp(1, most);
             out.line(format!("producers.count = {assumed}  # assumed: they have no ids\nproducers.idempotent = false"));
-            self.write_unseen(out, "producers.acks", "all");
+            self.write_acks(out);
         }
         let is_possible = |in_flight: &str| !is_idempotent || in_flight.parse::<u32>().is_ok_and(|in_flight| in_flight <= 5);
         if given("producers.in_flight").is_none_or(is_possible) {
             self.write_unseen(out, "producers.in_flight", "5");
         }
+    }
+
+    /// What the brokers have seen counts before `-F`, which is the file of only one application.
+    fn write_acks(&self, out: &mut Lines) {
+        let records = [0, 1, 2].map(|acks| self.stream.topics.iter().map(|topic| topic.acks[acks]).fold(0, u64::saturating_add));
+        let Some(usual) = usual_acks(records) else { return self.write_unseen(out, "producers.acks", "all") };
+        let percent = (100.0 * records[usual] as f64 / records.iter().map(|records| *records as f64).sum::<f64>()).floor();
+        out.line(format!("producers.acks = {}  # as {percent} % of its records had", toml_value(["0", "1", "all"][usual])));
     }
 
     fn write_records(&self, out: &mut Lines) {
@@ -357,7 +393,11 @@ impl<'a> Table<'a> {
     }
 
     fn write_load(&self, out: &mut Lines) {
-        let rates = self.rates.shortened(UNNOTICED_RECORDS.min(UNNOTICED_BYTES / self.sums.record_bytes().max(1.0)));
+        if let Some((each_s, rates)) = self.replay.bursts(self.round_records()) {
+            out.line(format!("load.each_s = {each_s}  # it has bursts within a second"));
+            return out.list("load.rates", rates.map(rounded));
+        }
+        let rates = self.replay.rates.shortened(UNNOTICED_RECORDS.min(UNNOTICED_BYTES / self.sums.record_bytes().max(1.0)));
         if rates.list.len() == 1 {
             return out.line(format!("load.rate = {}", rounded(rates.mean.max(0.001))));
         }

@@ -1,4 +1,4 @@
-//! The rate over time: from spans of records to the short list of rates that a scenario repeats. Pure.
+//! The rate over the captured time: from spans of records to a short list of rates. Pure.
 //!
 //! A *step* is a second, or more if the list would be too long. It has several *ticks*, so that a burst which lies across two steps is
 //! not halved.
@@ -29,7 +29,7 @@ pub(super) enum Timeline {
     Watched { rates: Vec<f32>, each_ms: i64 },
 }
 
-/// The ticks that a scenario repeats, a whole number of steps.
+/// The ticks in which the cluster had traffic, a whole number of steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Period {
     pub(super) grid: Grid,
@@ -37,7 +37,7 @@ pub(super) struct Period {
     /// The tick after the last record.
     active_end: u32,
     /// The ticks from this one on only complete the last step.
-    length: u32,
+    pub(super) length: u32,
 }
 
 /// Records per second, each for the same time.
@@ -57,6 +57,13 @@ impl Grid {
         let ticks_per_step = if length_ms <= 240_000 { 10 } else { 4 };
         let ticks = length_ms.div_ceil(u64::from(1_000 * step_s / ticks_per_step)) as u32;
         Grid { start_ms, step_s, ticks_per_step, ticks }
+    }
+
+    /// The finest ticks of which a scenario of so many seconds can have a list, over the first `length_ms` of it.
+    pub(super) fn fine(start_ms: i64, length_ms: i64, seconds: u32) -> Grid {
+        let ticks_per_step = [100, 10].into_iter().find(|ticks| seconds * ticks <= FINE_TICKS_MAX).unwrap_or(1);
+        let grid = Grid { start_ms, step_s: seconds.div_ceil(FINE_TICKS_MAX), ticks_per_step, ticks: 0 };
+        Grid { ticks: (length_ms.max(1) as u64).div_ceil(grid.tick_ms() as u64) as u32, ..grid }
     }
 
     pub(super) fn tick_ms(self) -> i64 {
@@ -109,7 +116,7 @@ impl Period {
     }
 
     /// The records of each tick. Each timeline comes with the share of its offsets that are records.
-    fn ticks<'a>(self, timelines: impl Iterator<Item = (&'a Timeline, f64)>) -> Vec<f64> {
+    pub(super) fn ticks<'a>(self, timelines: impl Iterator<Item = (&'a Timeline, f64)>) -> Vec<f64> {
         let count = (self.steps * self.grid.ticks_per_step) as usize;
         let (mut all, mut own) = (vec![0.0; count], vec![0.0; count]);
         for (timeline, share) in timelines {
@@ -150,8 +157,14 @@ impl Period {
 
     /// The rate of each step. The steps are moved by less than one, so that one of them is the busiest time of that length.
     pub(super) fn rates<'a>(self, timelines: impl Iterator<Item = (&'a Timeline, f64)>) -> Rates {
-        let mut ticks = self.ticks(timelines);
-        let per_step = self.grid.ticks_per_step as usize;
+        Rates::of(self.ticks(timelines), self.grid)
+    }
+}
+
+impl Rates {
+    /// Of the records of each tick, which fill a whole number of steps.
+    pub(super) fn of(mut ticks: Vec<f64>, grid: Grid) -> Rates {
+        let per_step = grid.ticks_per_step as usize;
         let mut sum: f64 = ticks[..per_step].iter().sum();
         let mut busiest = (0, sum);
         for first in 1..=ticks.len() - per_step {
@@ -160,13 +173,11 @@ impl Period {
         }
         let is_in_step = ticks.chunks(per_step).any(|step| step.iter().sum::<f64>() >= 0.98 * busiest.1);
         ticks.rotate_left(if is_in_step { 0 } else { busiest.0 % per_step });
-        let step_s = f64::from(self.grid.step_s);
+        let step_s = f64::from(grid.step_s);
         let list: Vec<f64> = ticks.chunks(per_step).map(|step| step.iter().sum::<f64>() / step_s).collect();
-        Rates { each_s: self.grid.step_s, mean: mean(&list), peak: list.iter().copied().fold(0.0, f64::max), list }
+        Rates { each_s: grid.step_s, mean: mean(&list), peak: list.iter().copied().fold(0.0, f64::max), list }
     }
-}
 
-impl Rates {
     /// The shortest list that has the same mean and nearly the same peak and course. Differences below `unnoticed` records per second do
     /// not count.
     pub(super) fn shortened(&self, unnoticed: f64) -> Rates {
@@ -195,6 +206,8 @@ fn mean(values: &[f64]) -> f64 {
 }
 
 const STEPS_MAX: u64 = 600;
+/// The lists of 64 streams still fit into the file of a scenario.
+const FINE_TICKS_MAX: u32 = 6_000;
 /// The limit of a scenario.
 const EACH_S_MAX: u32 = 86_400;
 const LASTING_STEPS: u32 = 4;

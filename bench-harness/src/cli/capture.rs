@@ -15,7 +15,7 @@ use coreline_text::visible::harmless;
 use super::progress::Live;
 use super::{interrupt, objective, print};
 use crate::adapter::Spec;
-use crate::capture::{self, Request, Step};
+use crate::capture::{self, Failure, Request, Step};
 use crate::error::{BenchError, EXIT_INVALID};
 use crate::interrupt::LOOK;
 use crate::run::Progress;
@@ -47,6 +47,9 @@ pub(super) struct Arguments {
     /// The time before now to describe; at most 7 days.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = units::seconds_within(1..=604_800))]
     last: u32,
+    /// The scenario is the busiest part of this length. Up to a minute it has steps of 10 ms, and up to ten minutes of 100 ms.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = units::seconds_within(1..=604_800))]
+    duration: u32,
     /// Only these topics; a * at the end stands for any ending [default: all but the internal ones].
     #[arg(long, alias = "topic", value_name = "NAME,...", value_delimiter = ',')]
     topics: Vec<String>,
@@ -56,10 +59,10 @@ pub(super) struct Arguments {
     /// Most streams in the file. Similar topics are always merged, and to keep this limit the quietest others too.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=64))]
     streams: u8,
-    /// Most bytes to fetch; the last batch of each broker may exceed it.
+    /// Most bytes that the brokers read for it. A lookup of an offset by time counts as a batch of its topic.
     #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = bytes)]
     max_bytes: u64,
-    /// Most bytes per second. A lookup of an offset by time counts as 2 KiB.
+    /// Most such bytes per second.
     #[arg(long, value_name = "RATE", default_value = "20MiB/s", value_parser = |text: &str| bytes(text.trim_end_matches("/s")))]
     max_rate: u64,
     /// How long to watch records arrive, which checks their timestamps, and gives the rate where those say nothing.
@@ -84,6 +87,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     let brokers = arguments.brokers(&config)?;
     let request = Request {
         last_s: arguments.last,
+        duration_s: arguments.duration,
         watch_s: arguments.watch,
         topics: arguments.topics.iter().map(|name| name.trim().to_owned()).collect(),
         bytes_max: arguments.max_bytes,
@@ -111,11 +115,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<u8, BenchError> {
     });
     live.end();
     let traffic = traffic.map_err(|error| match error {
-        ClientError::Interrupted => BenchError::Interrupted,
+        Failure::Client(ClientError::Interrupted) => BenchError::Interrupted,
+        error @ Failure::TooCostly { .. } => BenchError::Config(error.to_string()),
         // This program has no option -X.
         error => BenchError::target(&brokers, harmless(&error.to_string()).replace("with -X ", "with ")),
     })?;
-    live.line(&format!("read {} and looked up {} offsets by time", show_bytes(traffic.fetched_bytes as i64), traffic.lookups));
+    let [fetched, spent] = [traffic.fetched_bytes, traffic.spent_bytes].map(|bytes| show_bytes(bytes as i64));
+    live.line(&format!("fetched {fetched} and looked up {} offsets by time, for which the brokers read about {spent}", traffic.lookups));
     traffic.notes.lines(false).for_each(|line| say(&line));
     let Some(text) = capture::write(&traffic, &request) else {
         let why =
@@ -135,9 +141,7 @@ impl Arguments {
     /// With commas between them.
     fn brokers(&self, config: &ClientConfig) -> Result<String, BenchError> {
         let refuse = |why: String| BenchError::Config(format!("{why}; for example: -b n1:9092,n2:9092"));
-        // Clients take `SASL_SSL://host:port` and ignore its front.
-        let of_file =
-            config.text(Key::Brokers).map(|list| Vec::from_iter(list.split(',').filter_map(|one| one.rsplit("://").next())).join(","));
+        let of_file = config.text(Key::Brokers).map(scenario::brokers_of_file);
         let list = self.brokers.clone().or(of_file).ok_or_else(|| refuse("name the cluster".to_owned()))?;
         Ok(Spec::brokers(&list).map_err(|error| refuse(error.to_string()))?.running_at().unwrap_or(&list).to_owned())
     }

@@ -529,8 +529,8 @@ mod tests {
     #[test]
     fn the_brokers_of_a_file_are_addresses_whatever_their_hosts_are_called() {
         let mut scenario = scenario::load("latency", &Overrides::default()).expect("committed");
-        for list in ["kafka:9092", "coreline:9092,b:9092"] {
-            scenario.brokers = Some(list.to_owned());
+        for (written, list) in [("kafka:9092", "kafka:9092"), ("coreline, SSL://b:9093,", "coreline:9092,b:9093")] {
+            scenario.brokers = Some(scenario::brokers_of_file(written));
             let target = TargetArguments { target: None, brokers: None }.spec_for(&scenario);
             assert_eq!(target.ok(), Some(Spec::Address(list.to_owned())));
         }

@@ -98,6 +98,12 @@ const OF_CONSUMERS: &[Rule] = &[
 const OFFSET_RESET: Rule = rule(&["auto.offset.reset"], "from", START, "earliest");
 const AUTO_COMMIT: Rule = rule(&["enable.auto.commit"], "commit_ms", Kind::Flag, "false");
 pub(super) const BROKERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
+
+/// Their value as the clients read it: `SASL_SSL://host` is `host:9092`. A wrong list is refused where it is used.
+pub(crate) fn brokers_of_file(list: &str) -> String {
+    let bare = Vec::from_iter(list.split(',').filter_map(|one| one.rsplit("://").next())).join(",");
+    coreline_client::address::parse_list(&bare).map_or(bare, |all| all.join(","))
+}
 const COMMIT_INTERVAL: &str = "auto.commit.interval.ms";
 const COMMIT_MS_DEFAULT: i64 = 5_000;
 /// The smallest `producers.batch_bytes`, which like any smaller `batch.size` holds one record.
@@ -210,9 +216,7 @@ impl Applier<'_> {
         match (name, of_producers, of_consumers) {
             _ if BROKERS.contains(&name) && self.around.target != Named::Nothing => why_not("the command line names the target"),
             _ if BROKERS.contains(&name) => {
-                // The clients take `SASL_SSL://host:port` and ignore its front.
-                let addresses = setting.value.split(',').filter_map(|one| one.rsplit("://").next()).map(str::trim);
-                self.import.brokers = Some(addresses.filter(|one| !one.is_empty()).collect::<Vec<_>>().join(","));
+                self.import.brokers = Some(brokers_of_file(&setting.value));
                 Ok(None)
             }
             // The stock client gets the whole file.

@@ -39,6 +39,7 @@ use strum::{EnumString, VariantNames};
 
 pub use batches::Batches;
 pub(crate) use client_defaults::NO_LINGER;
+pub(crate) use client_settings::brokers_of_file;
 pub use committed::{COMMITTED, names};
 pub(crate) use driver::protection as driver_protection;
 pub use import::{ClientFiles, Named};

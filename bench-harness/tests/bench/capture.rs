@@ -135,7 +135,11 @@ fn the_file_has_the_traffic_and_nothing_of_its_content() {
     }
     cluster.commit("bill\ning \u{1b}[31m", "web.clicks", 600);
     cluster.commit("retired", "web.clicks", 400);
-    std::fs::write(cluster.dir.path().join("app.properties"), "acks=1\nisolation.level=read_committed\n").expect("written");
+    std::fs::write(
+        cluster.dir.path().join("app.properties"),
+        "acks=0\nmax.in.flight.requests.per.connection=3\nisolation.level=read_committed\n",
+    )
+    .expect("written");
     let topics_before = cluster.topic_count();
 
     let (file, streams) = cluster.capture("");
@@ -144,19 +148,32 @@ fn the_file_has_the_traffic_and_nothing_of_its_content() {
     let (prices, clicks, tenant) = (&streams["prices"], &streams["web.clicks"], &streams["tenant"]);
     assert_eq!(prices["topic"]["config"]["cleanup.policy"].as_str(), Some("compact"));
     let figures = ["value_bytes", "key_bytes", "keys", "batch_records"].map(|key| number(&prices["producers"][key]));
-    assert_eq!((figures, number(&prices["load"]["rate"])), ([98.0, 10.0, 30.0, 10.0], 50.0), "{file}");
+    assert_eq!((figures, number(&prices["load"]["each_s"])), ([98.0, 10.0, 30.0, 10.0], 0.01), "{file}");
+    assert_eq!([0, 1, 99, 100, 1_900].map(|step| number(&prices["load"]["rates"][step])), [5_000.0, 0.0, 0.0, 5_000.0, 5_000.0], "{file}");
     assert!((number(&prices["producers"]["partition_shares"][0]) - 0.6).abs() < 0.001, "{file}");
-    assert_eq!([6, 7, 8].map(|second| number(&clicks["load"]["rates"][second])), [30.0, 900.0, 30.0], "{file}");
+    assert_eq!([600, 700, 701].map(|step| number(&clicks["load"]["rates"][step])), [3_000.0, 90_000.0, 0.0], "{file}");
     assert_eq!(clicks["producers"]["batch_records"].as_str(), Some("30:95, 900:5"));
     assert!(clicks["producers"]["compression"].as_str() == Some("zstd") && number(&clicks["producers"]["compressed_share"]) < 0.05);
     assert_eq!(Vec::from_iter(clicks["consumers"].as_table().expect("a table").keys()), ["bill-ing---31m"]);
-    assert_eq!([&tenant["topic"]["count"], &tenant["load"]["rate"], &tenant["producers"]["value_bytes"]].map(number), [3.0, 12.0, 32.0]);
-    assert!(file.contains("producers.acks = \"all\"  # assumed"), "{file}");
+    assert_eq!(
+        [&tenant["topic"]["count"], &tenant["load"]["rates"][0], &tenant["producers"]["value_bytes"]].map(number),
+        [3.0, 1_200.0, 32.0]
+    );
+    assert!(file.contains("producers.acks = 1  # as 100 % of its records had"), "{file}");
+
+    let (file, streams) = cluster.capture("--duration 3s");
+    let clicks = Vec::from_iter(streams["web.clicks"]["load"]["rates"].as_array().expect("a list").iter().map(number));
+    assert!(file.contains("duration_s = 3\n") && clicks.len() == 300 && clicks.iter().sum::<f64>() == 96_000.0, "{file}");
 
     let (file, streams) = cluster.capture("--anonymous -F app.properties --topics prices,web.*,yesterday,misspelt --streams 1");
     let port = cluster.broker.addr.port().to_string();
     assert!(["prices", "clicks", "yesterday", "misspelt", "bill", &port].iter().all(|name| !file.contains(name)), "{file}");
-    assert!(file.contains("producers.acks = 1  # from -F") && file.contains("from -F: isolation  # assumed: members, commit_ms"), "{file}");
+    assert!(
+        file.contains("producers.acks = 1  # as")
+            && file.contains("producers.in_flight = 3  # from -F")
+            && file.contains("from -F: isolation  # assumed: members, commit_ms"),
+        "{file}"
+    );
     assert!(streams.len() == 1 && file.contains("merged although they differ") && file.contains("no such topic exists"), "{file}");
     assert_eq!(cluster.topic_count(), topics_before);
 }
@@ -208,9 +225,12 @@ fn many_topics_take_few_requests_and_no_more_than_the_bytes_allowed() {
         "{requests}: {file}"
     );
 
-    let (file, streams) = cluster.capture("--max-bytes 100KiB");
-    assert!(figure(&file, "a sample of ") < 103.0 && file.contains(" KiB.") && file.contains("No records were sampled"), "{file}");
-    assert_eq!(number(&streams["shop"]["load"]["rate"]), 2_000.0, "{file}");
+    // One lookup in each partition loads 0.8 MiB of batches and indexes.
+    let (code, _, said) = cluster.bench("capture --watch 1s --max-bytes 100KiB");
+    assert!(code == Some(2) && said.contains("in 200 partitions") && said.contains("use --max-bytes 2MiB"), "{said}");
+    let (code, file, said) = cluster.bench("capture --watch 1s --max-bytes 1200KiB");
+    assert!(code == Some(0) && figure(&said, "the brokers read about ") <= 1.2 && said.contains("No records were sampled"), "{said}");
+    assert_eq!(figure(&file, "Measured: "), 2_000.0, "{file}");
 }
 
 #[test]
