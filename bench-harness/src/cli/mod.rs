@@ -145,7 +145,7 @@ fn host(arguments: &HostArguments) -> Result<u8, BenchError> {
 }
 
 /// The scenario and its changes.
-#[derive(Args)]
+#[derive(Args, Clone)]
 struct ScenarioArguments {
     /// Name of a built-in scenario, a TOML file, or a workload file of OpenMessaging Benchmark.
     scenario: String,
@@ -158,18 +158,23 @@ struct ScenarioArguments {
     /// Records per second, such as 5000 or 10k; bytes per second, such as 10MB/s; or `max`.
     #[arg(long)]
     rate: Option<String>,
-    /// Multiply the rates of all streams by this, such as 3 or 0.5.
-    #[arg(long, value_name = "FACTOR", value_parser = units::factor)]
-    scale: Option<f64>,
+    /// Multiply the rates of all streams by this, such as 3 or 0.5. `compare` takes several, such as 1,2,4, and finds each side's headroom.
+    #[arg(long, value_name = "FACTOR", value_parser = units::factor, value_delimiter = ',')]
+    scale: Vec<f64>,
     /// Change any other key of the scenario.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
 }
 
 impl ScenarioArguments {
-    fn overrides(&self) -> Overrides {
-        let set = self.set.iter().cloned().chain(self.scale.map(|factor| format!("scale={factor}"))).collect();
-        Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set }
+    fn overrides(&self) -> Result<Overrides, BenchError> {
+        if self.scale.len() > 1 {
+            return Err(BenchError::Config(
+                "--scale: only `compare` takes several factors; `slo` finds the highest of one target".to_owned(),
+            ));
+        }
+        let set = self.set.iter().cloned().chain(self.scale.iter().map(|factor| format!("scale={factor}"))).collect();
+        Ok(Overrides { duration_s: self.duration, warmup_s: self.warmup, rate: self.rate.clone(), set })
     }
 
     /// `targets` are those that the command line names.
@@ -180,7 +185,7 @@ impl ScenarioArguments {
     }
 
     fn load_for_any_host(&self, server: &ServerArguments, targets: &[Spec]) -> Result<Scenario, BenchError> {
-        let mut scenario = scenario::load_with(&self.scenario, &self.overrides(), &server.client_files(targets))?;
+        let mut scenario = scenario::load_with(&self.scenario, &self.overrides()?, &server.client_files(targets))?;
         if scenario.tool.is_some() && server.driver.is_some() {
             return Err(BenchError::Config(format!("--driver: {} runs a stock client, which takes its settings from -F", scenario.name)));
         }
@@ -206,7 +211,7 @@ struct ShowArguments {
 
 fn show(arguments: ShowArguments) -> Result<u8, BenchError> {
     let files = ClientFiles { driver: arguments.driver, properties: arguments.command_config, target: Named::Nothing };
-    print(&scenario::show(&arguments.scenario.scenario, &arguments.scenario.overrides(), &files)?)
+    print(&scenario::show(&arguments.scenario.scenario, &arguments.scenario.overrides()?, &files)?)
 }
 
 /// The target that the command line names, or else the brokers of a driver or of `-F`, or else a Coreline of its own.

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use crate::objective::show_time;
+use crate::report::harmless_lines;
 use crate::result::Metric;
 use crate::run::{Progress, SecondSeen};
 
@@ -35,7 +36,7 @@ impl Live {
     pub(super) fn line(&mut self, text: &str) {
         if !self.quiet {
             let clear = if self.open_line { "\r\x1b[K" } else { "" };
-            let _ = writeln!(io::stderr(), "{clear}{}{text}", self.label);
+            let _ = writeln!(io::stderr(), "{clear}{}{}", self.label, harmless_lines(text));
             self.open_line = false;
         }
     }
@@ -59,8 +60,11 @@ impl Live {
 }
 
 fn second(seen: &SecondSeen<'_>) -> String {
-    let quantile = |metric: Metric| seen.latency.get(&metric).and_then(|h| h.quantile(0.99).or_else(|| h.quantile(0.5)));
-    let shown = |name: &str, metric| quantile(metric).map_or(String::new(), |ns| format!("  {name} p99 {}", show_time(ns as f64)));
+    let shown = |name: &str, metric| {
+        let carried =
+            |(quantile, label)| Some(format!("  {name} {label} {}", show_time(seen.latency.get(&metric)?.quantile(quantile)? as f64)));
+        [(0.99, "p99"), (0.5, "p50")].into_iter().find_map(carried).unwrap_or_default()
+    };
     let errors = if seen.counts.errors > 0 { format!("  {} errors", seen.counts.errors) } else { String::new() };
     format!(
         "{} {:>4} s  sent {:>8}  acked {:>8}  received {:>8}{}{}{errors}",

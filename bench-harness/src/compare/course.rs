@@ -11,6 +11,9 @@ use crate::result::{Metric, RunResult, Window};
 /// A plot has no more points, so more windows are joined.
 const MOMENTS_MAX: usize = 300;
 
+/// The latencies that an objective can have.
+const JUDGED: [Metric; 3] = [Metric::ProduceResponse, Metric::ProduceService, Metric::E2eResponse];
+
 /// By stream.
 #[derive(Default)]
 pub(super) struct Courses(BTreeMap<String, (Course, [BTreeMap<u32, Window>; 2])>);
@@ -22,6 +25,10 @@ impl Courses {
             let (course, sums) = self.0.entry(name.to_owned()).or_default();
             (course.stream, course.title, course.durability) = (name.to_owned(), own.title.clone(), own.durability.clone());
             course.promise[side as usize].clone_from(&own.target.promise);
+            // The result has those of a scenario's only stream.
+            for (metric, latency) in own.measured.latency.iter().filter(|(metric, _)| result.streams.len() > 1 && JUDGED.contains(metric)) {
+                course.latency.entry(*metric).or_default()[side as usize].merge(latency);
+            }
             let window_s = own.timeline.first().map_or(1, |window| window.seconds.max(1));
             let step_s = (phase.to_s - phase.from_s).div_ceil(MOMENTS_MAX as u32).max(1).next_multiple_of(window_s);
             for window in own.measured_windows() {

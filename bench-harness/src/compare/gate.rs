@@ -4,7 +4,7 @@ use crate::conclusion::STALL_S_MIN;
 use crate::objective::show_time;
 use crate::result::comparison::{CompareResult, Measured, Row, Side};
 use crate::result::figures::{HIGHEST_RATE, is_gated};
-use crate::result::validity::{DAMAGED, LOST};
+use crate::result::validity::is_harm;
 use crate::stats::Winner;
 use crate::stats::gate::{Candidate, Estimate, Gate, Outcome};
 
@@ -23,7 +23,7 @@ pub(crate) fn gate(result: &CompareResult, limit: f64, chosen: Option<&str>) -> 
     let judged = result.rows.iter().filter(|row| is_gated(&row.label(), chosen) && row.a.is_some() && row.b.is_some());
     let mut gate = Gate::judge(limit, judged.map(candidate).collect());
     let mut of_b = result.blocks.iter().filter(|measured| measured.block.side == Side::B).flat_map(|measured| &measured.verdict.reasons);
-    if let Some(harm) = of_b.find(|reason| reason.ends_with(LOST) || reason.ends_with(DAMAGED)) {
+    if let Some(harm) = of_b.find(|reason| is_harm(reason)) {
         gate.add(Outcome::Worse, format!("B: {harm}"));
     }
     if let Some(why) = stall(&result.blocks) {

@@ -77,7 +77,7 @@ pub(super) fn levels_of(capacity: f64, percents: &[u32]) -> Vec<Level> {
         let rate = capacity * f64::from(percent) / 100.0;
         if rate >= 10.0 { rate.round() } else { rate.max(0.001) }
     };
-    percents.iter().map(|percent| Level { percent: *percent, rate: rate(*percent), latency: BTreeMap::new() }).collect()
+    percents.iter().map(|percent| Level { percent: *percent, rate: rate(*percent), latency: BTreeMap::new(), answers: None }).collect()
 }
 
 #[cfg(test)]

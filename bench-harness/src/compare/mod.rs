@@ -6,9 +6,11 @@
 //! not measured is stopped with SIGSTOP, so that a JVM is warm in every block. A block that is invalid only because the load generator was
 //! late is repeated a few times, and the result reports it. Nothing that a server did is repeated, so neither is a block with a stall.
 
+mod collected;
 mod course;
 mod floor;
 mod gate;
+mod headroom;
 mod highest_rate;
 mod levels;
 mod order;
@@ -16,39 +18,32 @@ mod rows;
 mod steal;
 mod warm_up;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use crate::adapter::Server;
-use crate::conclusion::{Pool, STALL_S_MIN, longest_stall_s};
-use crate::cost::HostCounts;
+use crate::conclusion::{STALL_S_MIN, longest_stall_s};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
 use crate::probe;
 use crate::result::comparison::{Block, CompareResult, End, Levels, Measured, Side, WarmBlock, WarmUp};
 use crate::result::disk::DiskProbes;
-use crate::result::floor::Limit;
-use crate::result::validity::{NOTE_ON_COLD_JVM, NOTE_ON_LOAD, is_only_late};
-use crate::result::{Metric, RunResult, TargetInfo, figures};
+use crate::result::validity::{NOTE_ON_COLD_JVM, is_only_late};
+use crate::result::{RunResult, TargetInfo, figures};
 use crate::run::Progress;
 use crate::run::session::{self, Around};
 use crate::scenario::{Preload, Scenario};
 use crate::slo;
-use crate::stages::StageReport;
-use crate::stats::latency::Latency;
-use crate::stats::{Better, Winner};
 
 pub use levels::parse_levels;
 pub use order::blocks;
 
 pub(crate) use floor::{distances, on_floor};
 pub(crate) use gate::gate;
+pub(crate) use headroom::percents;
 pub(crate) use warm_up::Series;
 
-use rows::{complaints, rows};
+use collected::Collected;
 use warm_up::{Bounds, jvm_s};
 
 /// Time for a kept server to delete the topic of a counted run: the next run has no warm-up in which that could happen. Kafka waits for
@@ -69,6 +64,8 @@ pub struct Plan {
     pub keep_max: u32,
     /// Loads as percentages of the slower target's capacity, ascending; empty: the scenario's own load.
     pub levels: Vec<u32>,
+    /// Loads as percentages of the scenario's own, ascending, at which the objective of `around` is judged.
+    pub scales: Vec<u32>,
     /// Each block searches for the highest rate that meets this.
     pub objective: Option<Objective>,
     /// How often a block is repeated if only the load generator was late.
@@ -79,6 +76,15 @@ pub struct Plan {
     pub around: Around,
     /// Time of the disk probes before and after; `None`: none.
     pub probe: Option<Duration>,
+}
+
+impl Plan {
+    /// The blocks that are certain, and the fewest and the most seconds for warming up these targets.
+    pub(crate) fn extent(&self, targets: &[String; 2]) -> (u64, [u64; 2]) {
+        let bounds = targets.iter().filter_map(|name| Some(Bounds::new(self.keep.filter(|s| *s > 0)?, self.keep_max, jvm_s(name))));
+        let warm_s = bounds.fold([0, 0], |[least, most], own| [least + u64::from(own.least_s), most + u64::from(own.most_s)]);
+        ((2 * (self.pairs + self.noise_pairs) * self.scales.len().max(1)) as u64, warm_s)
+    }
 }
 
 /// Compares two targets. `tell` is called after every block, and after a warm-up without one. Raising `flag` ends the comparison with the
@@ -101,7 +107,8 @@ pub(crate) fn run(
     let before = probe();
     let keep = plan.keep.filter(|_| scenario.start_up.is_none() && scenario.restart.is_none());
     let disk = before.clone().and_then(|before| serde_json::to_value(DiskProbes { before, after: None }).ok());
-    let mut collected = Collected { disk, ..Collected::default() };
+    let mut collected = Collected::default();
+    collected.disk = disk;
     for (target, server) in collected.targets.iter_mut().zip(servers.iter_mut()) {
         target.name = server.target().name();
     }
@@ -148,8 +155,9 @@ fn trials(scenario: &Scenario) -> slo::Plan {
 
 /// The result of a comparison that was interrupted before its servers were ready.
 pub fn interrupted(scenario: &Scenario, targets: [&str; 2], plan: &Plan) -> CompareResult {
-    let targets = targets.map(|name| TargetInfo { name: name.to_string(), ..TargetInfo::default() });
-    Collected { targets, ..Collected::default() }.finish(scenario, plan, plan.keep.is_some(), true, None)
+    let mut collected = Collected::default();
+    collected.targets = targets.map(|name| TargetInfo { name: name.to_string(), ..TargetInfo::default() });
+    collected.finish(scenario, plan, plan.keep.is_some(), true, None)
 }
 
 /// Two servers with alternating blocks.
@@ -176,6 +184,11 @@ impl InTurns<'_> {
                 collected.warm_up.extend(warm_up);
             }
         }
+        if let Some(objective) = self.plan.around.objective.as_ref().filter(|_| !self.plan.scales.is_empty()) {
+            self.at_loads(&collected.add_scales(scenario, &self.plan.scales), collected)?;
+            let between = headroom::between(collected.answered(objective));
+            return self.at_loads(&collected.add_scales(scenario, &between), collected);
+        }
         if self.plan.levels.is_empty() {
             return blocks(self.plan.pairs, self.plan.noise_pairs).try_for_each(|block| self.block(scenario, block, collected));
         }
@@ -191,11 +204,15 @@ impl InTurns<'_> {
         })?;
         let at = levels::levels_of(capacity[slower as usize], &self.plan.levels);
         let loads: Vec<(u32, Scenario)> = at.iter().map(|level| (level.percent, levels::loaded(scenario, Some(level.rate)))).collect();
-        collected.levels = Some(Levels { capacity, slower, at });
-        // All levels of a pair before the next pair, so that a drift of the host affects all levels.
+        collected.levels = Some(Levels { capacity: Some(capacity), slower: Some(slower), at });
+        self.at_loads(&loads, collected)
+    }
+
+    /// All levels of a pair before the next pair, so that a drift of the host affects all levels.
+    fn at_loads(&mut self, loads: &[(u32, Scenario)], collected: &mut Collected) -> Result<(), BenchError> {
         let all: Vec<Block> = blocks(self.plan.pairs, self.plan.noise_pairs).collect();
         for pair in all.chunks(2) {
-            for (percent, scenario) in &loads {
+            for (percent, scenario) in loads {
                 pair.iter().try_for_each(|block| self.block(scenario, Block { level: Some(*percent), ..*block }, collected))?;
             }
         }
@@ -214,7 +231,7 @@ impl InTurns<'_> {
             let again = attempt < self.plan.repeat_late && is_only_late(&result.verdict) && !has_stalled;
             let died = result.target.died.clone().filter(|_| self.keep.is_some());
             if let Some(objective) = self.plan.around.objective.as_ref().filter(|_| !again) {
-                collected.pools[block.side as usize].add(&block.to_string(), &result, objective);
+                collected.judge(block, &result, objective);
             }
             if !again && self.plan.objective.is_none() && block.level.is_none() {
                 collected.courses.add(block.side, &result);
@@ -322,141 +339,6 @@ fn rest(server: &mut Server, scenario: &Scenario, flag: &Flag) {
     server.freeze();
 }
 
-#[derive(Default)]
-struct Collected {
-    steal: steal::Steal,
-    pools: [Pool; 2],
-    courses: course::Courses,
-    /// The probe before the first block.
-    disk: Option<serde_json::Value>,
-    /// Of each side's blocks; with levels of those at the highest.
-    limits: [Vec<Limit>; 2],
-    blocks: Vec<Measured>,
-    repeated: Vec<Measured>,
-    capacity_blocks: Vec<Measured>,
-    levels: Option<Levels>,
-    warm_up: Vec<WarmUp>,
-    targets: [TargetInfo; 2],
-    latency: BTreeMap<Metric, [Latency; 2]>,
-    stages: BTreeMap<Side, serde_json::Value>,
-    better: Vec<(String, Better)>,
-    durability: String,
-    ended: Option<String>,
-}
-
-impl Collected {
-    fn add(&mut self, block: Block, repeated: bool, mut result: RunResult) -> &Measured {
-        let measured = Measured { repeated, ..self.kept(block, &result) };
-        if !repeated {
-            self.steal.add(block, &result);
-            if block.level == self.levels.as_ref().and_then(|levels| Some(levels.at.last()?.percent)) {
-                result.disk.clone_from(&self.disk);
-                self.limits[block.side as usize].extend(Limit::of(&result, HostCounts::read().cpus()));
-            }
-            let level = self.levels.iter_mut().flat_map(|levels| &mut levels.at).find(|level| Some(level.percent) == block.level);
-            let latency = level.map_or(&mut self.latency, |level| &mut level.latency);
-            for (metric, some) in result.measured.latency {
-                latency.entry(metric).or_default()[block.side as usize].merge(&some);
-            }
-            if let Some(stages) = result.stages {
-                self.stages.insert(block.side, stages);
-            }
-        }
-        let list = if repeated { &mut self.repeated } else { &mut self.blocks };
-        list.push(measured);
-        &list[list.len() - 1]
-    }
-
-    /// A block that measures the capacity of a target.
-    fn capacity(&mut self, block: Block, result: RunResult) -> &Measured {
-        let measured = self.kept(block, &result);
-        self.capacity_blocks.push(measured);
-        &self.capacity_blocks[self.capacity_blocks.len() - 1]
-    }
-
-    fn kept(&mut self, block: Block, result: &RunResult) -> Measured {
-        for figure in figures::comparable_in_sum(result) {
-            let name = figure.label();
-            if !self.better.iter().any(|(known, _)| *known == name) {
-                self.better.push((name, figure.better));
-            }
-        }
-        let steal_s = result.server_cost.as_ref().and_then(|cost| cost.get("host")?.get("steal_s")?.as_f64());
-        self.targets[block.side as usize] = result.target.clone();
-        self.durability.clone_from(&result.durability);
-        let (verdict, errors, started_unix_ms) = (result.verdict.clone(), result.errors.clone(), result.started_unix_ms);
-        let stalled_s = figures::stalled_s(result);
-        let pauses = result.stages.as_ref().and_then(|stages| StageReport::deserialize(stages).ok()).unwrap_or_default().pauses;
-        Measured {
-            figures: figures::comparable(result).into_iter().map(|figure| (figure.label(), figure.value)).collect(),
-            histograms: figures::histograms(result).map(|(name, histogram)| (name, histogram.clone())).collect(),
-            longest_stall_s: longest_stall_s(result),
-            repeated: false,
-            pauses,
-            verdict,
-            errors,
-            started_unix_ms,
-            steal_s,
-            stalled_s,
-            block,
-        }
-    }
-
-    fn finish(self, scenario: &Scenario, plan: &Plan, kept: bool, interrupted: bool, disk: Option<DiskProbes>) -> CompareResult {
-        let mut rows = rows(&self.blocks, &self.better, plan.seed);
-        let mut notes = notes(scenario, plan, &self.warm_up, &self.targets);
-        notes.extend(self.steal.void_verdicts(&mut rows));
-        // An answer has them among its own notes.
-        let of_load = self.blocks.iter().take(usize::from(plan.around.objective.is_none())).flat_map(|first| &first.verdict.notes);
-        notes.extend(of_load.filter(|note| note.contains(NOTE_ON_LOAD)).cloned());
-        let lacks_cost = |one: &&Measured| one.verdict.notes.iter().any(|note| note.starts_with(session::NOTE_ON_MISSING_COST));
-        let lacking = self.blocks.iter().filter(lacks_cost).count();
-        notes
-            .extend((lacking > 0).then(|| format!("the cost lacks {lacking} of the blocks, in which this host was too busy to sample it")));
-        let mut against = complaints(&self.blocks);
-        against.extend(complaints(&self.capacity_blocks).into_iter().map(|complaint| format!("capacity: {complaint}")));
-        against.extend(self.ended.iter().map(|why| format!("ended before all pairs were complete: {why}")));
-        if interrupted || !against.is_empty() {
-            rows.iter_mut().for_each(|row| row.verdict = Winner::Invalid);
-        }
-        let [mut a, mut b] = self.targets;
-        [a.limit, b.limit] = self.limits.map(|all| Limit::typical(&all, plan.objective.is_some()));
-        let judged = plan.around.objective.as_ref();
-        CompareResult {
-            schema: 1,
-            tool_version: env!("CARGO_PKG_VERSION").into(),
-            scenario: scenario.name.clone(),
-            title: scenario.title.clone(),
-            settings: scenario.settings.clone(),
-            overrides: scenario.overrides.clone(),
-            durability: self.durability,
-            complaints: against,
-            notes,
-            levels: self.levels,
-            capacity_blocks: self.capacity_blocks,
-            a,
-            b,
-            objective: plan.objective.as_ref().or(judged).map(|objective| objective.text.clone()),
-            answers: judged.map(|objective| self.pools.map(|pool| pool.answer(objective))),
-            gate: None,
-            streams: self.courses.finish(),
-            kept,
-            warm_up: self.warm_up,
-            seed: plan.seed,
-            interrupted,
-            ended: self.ended,
-            rows,
-            latency: self.latency,
-            stages: self.stages.into_iter().collect(),
-            blocks: self.blocks,
-            repeated: self.repeated,
-            tool_sha256: probe::own_sha256(),
-            host: probe::host(),
-            disk,
-        }
-    }
-}
-
 /// Pairs and seconds per block for small differences.
 const GOOD: (usize, u32) = (10, 20);
 
@@ -502,6 +384,7 @@ mod tests {
             keep,
             keep_max: 180,
             levels: Vec::new(),
+            scales: Vec::new(),
             objective: None,
             repeat_late: 0,
             seed: 1,

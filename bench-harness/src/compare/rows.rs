@@ -8,10 +8,10 @@ use crate::stats::merged::{self, Draw};
 use crate::stats::{self, Better};
 
 /// Why these blocks are invalid: each kind of reason once for each side and level.
-pub(super) fn complaints(blocks: &[Measured]) -> Vec<String> {
+pub(super) fn complaints(blocks: &[Measured], counts: impl Fn(&Measured) -> bool) -> Vec<String> {
     // By level, side and the text before the numbers.
     let mut all: BTreeMap<(Option<u32>, Side, &str), (usize, &str)> = BTreeMap::new();
-    for measured in blocks.iter().filter(|measured| !measured.verdict.valid) {
+    for measured in blocks.iter().filter(|measured| !measured.verdict.valid && counts(measured)) {
         for reason in &measured.verdict.reasons {
             let stream = reason.strip_prefix("stream ").and_then(|_| reason.find(": ")).map_or(0, |at| at + 2);
             let kind = &reason[..reason[stream..].find([':', ',']).map_or(reason.len(), |at| stream + at)];
@@ -162,7 +162,7 @@ mod tests {
             [(Some(30), "p99 us", Winner::CoversOne), (Some(90), "p99 us", Winner::A), (Some(90), "p99.9 us", Winner::CoversOne)]
         );
         assert_eq!(rows[0].ratio.map(|ratio| ratio.pairs), Some(4), "pairs of one level only");
-        assert_eq!(complaints(&all), ["at 90 %: B, 4 of 4 blocks: the schedule was not kept: 90 %"]);
+        assert_eq!(complaints(&all, |_| true), ["at 90 %: B, 4 of 4 blocks: the schedule was not kept: 90 %"]);
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
             measured.verdict.valid = measured.block.side == Side::B;
             measured.verdict.reasons = vec![format!("records were lost: {i}")];
         }
-        assert_eq!(complaints(&all), ["A, 2 of 2 blocks: records were lost: 0"]);
+        assert_eq!(complaints(&all, |_| true), ["A, 2 of 2 blocks: records were lost: 0"]);
     }
 
     #[test]

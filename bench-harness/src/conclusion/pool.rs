@@ -15,7 +15,7 @@ use crate::result::validity::LATE;
 /// Most faults, and most doubts, that are listed.
 const LISTED_MAX: usize = 4;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Pool {
     sum: RunResult,
     found: Findings,

@@ -22,7 +22,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::number::decimals;
+use crate::number::{decimals, number};
 
 pub use parse::ParseError;
 
@@ -193,6 +193,11 @@ impl Term {
         }
     }
 
+    /// Its value with all its digits.
+    pub(crate) fn limit(&self) -> String {
+        if self.figure.latency().is_some() { in_unit(self.value, |value| decimals(value, 3)) } else { self.figure.show(self.value) }
+    }
+
     /// Whether it judges the records of this stream, alone or with the others.
     pub(crate) fn covers(&self, stream: &str) -> bool {
         self.stream.as_ref().is_none_or(|own| own == stream)
@@ -253,18 +258,20 @@ impl fmt::Display for Figure {
 
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.subject(), self.comparison, self.figure.show(self.value))
+        write!(f, "{} {} {}", self.subject(), self.comparison, self.limit())
     }
 }
 
-/// Nanoseconds in a readable unit.
+/// Nanoseconds in a readable unit, with three digits.
 pub fn show_time(ns: f64) -> String {
-    match ns {
-        _ if ns >= 1e9 => format!("{} s", decimals(ns / 1e9, 3)),
-        _ if ns >= 1e6 => format!("{} ms", decimals(ns / 1e6, 3)),
-        _ if ns >= 1e3 => format!("{} us", decimals(ns / 1e3, 3)),
-        _ => format!("{} ns", decimals(ns, 3)),
-    }
+    in_unit(ns, number)
+}
+
+fn in_unit(ns: f64, digits: fn(f64) -> String) -> String {
+    // What is rounded up to a thousand has the next unit.
+    let (unit_ns, unit) =
+        [(1e9, "s"), (1e6, "ms"), (1e3, "us")].into_iter().find(|(unit_ns, _)| ns >= 0.9995 * unit_ns).unwrap_or((1.0, "ns"));
+    format!("{} {unit}", digits(ns / unit_ns))
 }
 
 /// A quantile (0 to 1) as a percentile without rounding errors: 0.29 is 29, not 28.999999999999996.
@@ -319,7 +326,7 @@ mod tests {
 
     #[test]
     fn times_are_shown_as_people_write_them() {
-        let shown: Vec<String> = [12.0, 1_500.0, 5e6, 2.5e9].into_iter().map(show_time).collect();
-        assert_eq!(shown, ["12 ns", "1.5 us", "5 ms", "2.5 s"]);
+        let shown: Vec<String> = [12.0, 1_500.0, 5e6, 2.5e9, 76_415e3, 999_700.0].into_iter().map(show_time).collect();
+        assert_eq!(shown, ["12 ns", "1.5 us", "5 ms", "2.5 s", "76.4 ms", "1 ms"]);
     }
 }

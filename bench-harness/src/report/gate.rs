@@ -2,6 +2,7 @@
 
 use super::conclusion::list;
 use super::page::escape;
+use crate::number::rounded;
 use crate::objective::percent;
 use crate::stats::gate::{Gate, Gated, Outcome};
 
@@ -20,7 +21,8 @@ fn answer(gate: &Gate, new: &str, old: &str) -> String {
 /// The worst figures first.
 fn lines(gate: &Gate) -> Vec<String> {
     let line = |one: &Gated| {
-        let ratio = one.ratio.map_or(String::new(), |[point, low, high]| format!(" {point:.3} x [{low:.3}, {high:.3}],"));
+        let ratio =
+            one.ratio.map_or(String::new(), |[point, low, high]| format!(" {} x [{}, {}],", rounded(point), rounded(low), rounded(high)));
         format!("{}:{ratio} {}{}", one.figure, one.outcome, one.why.as_ref().map_or(String::new(), |why| format!(": {why}")))
     };
     let common = gate.figures.first().and_then(|first| first.why.as_ref());

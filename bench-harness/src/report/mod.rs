@@ -3,12 +3,14 @@
 
 pub(crate) mod conclusion;
 mod cost_rows;
+mod first_screen;
 mod gate;
 pub mod hdr;
 pub mod history;
 pub mod html;
 pub mod html_compare;
 mod load_hosts;
+mod names;
 pub(crate) mod neighbours;
 mod nodes;
 pub mod omb;
@@ -17,6 +19,7 @@ pub mod openmetrics;
 mod page;
 mod plot;
 mod promise;
+pub(crate) mod summary;
 pub mod terminal;
 
 use std::collections::BTreeMap;
@@ -36,6 +39,11 @@ pub(crate) fn metric_name(metric: Metric) -> &'static str {
         Metric::Lateness => "generator's lateness",
         Metric::LatenessOwn => "  own part",
     }
+}
+
+/// A report for a terminal. Titles and settings come from files that others may have written.
+pub(crate) fn harmless_lines(text: &str) -> String {
+    Vec::from_iter(text.split('\n').map(coreline_text::visible::harmless)).join("\n")
 }
 
 /// A time as UTC, in a format of `strftime`.

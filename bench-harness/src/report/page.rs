@@ -9,8 +9,8 @@ pub(super) fn escape(text: &str) -> String {
 
 /// A whole page. `body` is HTML; `data` can be saved from the page.
 pub(super) fn page(title: &str, body: &str, data: &impl Serialize, file: &str) -> String {
-    // `</script>` inside the data would end it; JSON may write the slash escaped.
-    let data = serde_json::to_string(data).unwrap_or_else(|_| "null".into()).replace("</", "<\\/");
+    // `</script>` inside the data would end it, and after `<!--<script>` nothing would. JSON has `<` only in its strings.
+    let data = serde_json::to_string(data).unwrap_or_else(|_| "null".into()).replace('<', "\\u003c");
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\n\
          <title>{title}</title>\n<style>{STYLE}</style></head>\n<body><main>\n{body}\n\
@@ -55,7 +55,7 @@ const STYLE: &str = "\
 :root{color-scheme:light dark;--fg:#1a1c20;--bg:#fff;--soft:#5b6270;--rule:#d9dde3;--shade:#eef0f3;--bad:#b3261e;--good:#1e7d3c}\
 @media(prefers-color-scheme:dark){:root{--fg:#e7e9ee;--bg:#15171b;--soft:#9aa3b2;--rule:#343943;--shade:#22262d;--bad:#ff8a80;--good:#7bd88f}}\
 body{margin:0;background:var(--bg);color:var(--fg);font:15px/1.5 system-ui,sans-serif}\
-main{max-width:900px;margin:0 auto;padding:24px 16px 48px}h1{font-size:22px;line-height:1.3;margin:0 0 4px}h2{font-size:17px;margin:32px 0 8px}\
+main{max-width:1000px;margin:0 auto;padding:24px 16px 48px}h1{font-size:22px;line-height:1.3;margin:0 0 4px}h2{font-size:17px;margin:32px 0 8px}\
 .soft{color:var(--soft)}.verdict{border-left:4px solid var(--good);padding:6px 12px;margin:16px 0;background:var(--shade)}\
 .verdict.bad{border-color:var(--bad)}.verdict ul{margin:4px 0 12px;padding-left:20px}table{border-collapse:collapse;width:100%;font-variant-numeric:tabular-nums}\
 .wide{overflow-x:auto}th,td{text-align:right;padding:3px 8px;border-bottom:1px solid var(--rule);overflow-wrap:anywhere}\
@@ -69,7 +69,11 @@ svg{width:100%;height:auto;display:block;font:12px system-ui,sans-serif}svg text
 .s8{fill:#a8683f}.s9{fill:#9140c4}.s10{fill:#c42b3c}.s11{fill:#0f8c7e}.s12{fill:#568a22}.s13{fill:#c9408f}.s14{fill:#9c8000}\
 .s15{fill:#6b4a3a}.s16{fill:#7d8796}.s17{fill:#4a4f58}\
 .limit{stroke:var(--fg);stroke-width:1.5;stroke-dasharray:6 4}.point{fill:var(--fg)}.halo{paint-order:stroke;stroke:var(--bg);stroke-width:4}\
-.words th,.words td{text-align:left;vertical-align:top}.words th:first-child{white-space:nowrap}button{font:inherit;padding:4px 12px}";
+.words th,.words td{text-align:left;vertical-align:top}.words th:first-child{white-space:nowrap}button{font:inherit;padding:4px 12px}\
+#first p{margin:0 0 12px}#first svg{max-height:340px;margin:12px 0}.rows{max-height:250px;overflow:auto;font-size:14px}\
+.rows th,.rows td{overflow-wrap:normal}.rows th{position:sticky;top:0;background:var(--bg)}.rows b,.rows span{white-space:nowrap}\
+.side.c0{color:#2667c9}.side.c1{color:#d1600a}span.good{color:var(--good)}span.bad,.invalid h1{color:var(--bad)}\
+.invalid .rows,.invalid svg{opacity:.55}";
 
 const SCRIPT: &str = "\
 document.getElementById('save').addEventListener('click',e=>{\
@@ -84,9 +88,9 @@ mod tests {
 
     #[test]
     fn nothing_from_a_result_becomes_markup() {
-        let html = page("<b>&\"", &pairs([("a<".into(), "</td>".into())]), &"</script><script>alert(1)</script>", "x\".json");
+        let html = page("<b>&\"", &pairs([("a<".into(), "</td>".into())]), &"<!--<script></script><script>alert(1)</script>", "x\".json");
         assert!(!html.contains("<b>") && !html.contains("alert(1)</script>") && html.contains("&lt;/td&gt;"), "{html}");
-        assert_eq!(html.matches("</script>").count(), 2);
+        assert_eq!([html.matches("</script>").count(), html.matches("<script").count(), html.matches("<!--").count()], [2, 2, 0]);
     }
 
     #[test]

@@ -200,7 +200,7 @@ pub(super) fn percentiles(title: &str, series: &[(String, &Latency)], marks: &Ma
     let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)).chain(marks.limits.iter().map(|l| l.ns)), true, false);
     let nines = lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)).fold(1.0, f64::max);
     let mut canvas = Canvas::new(title, HEIGHT);
-    canvas.caption("time (logarithmic) by percentile");
+    canvas.caption(title);
     canvas.grid_y(&y, show_time);
     for (at, label) in [
         (0.0, "0 %"),
@@ -296,10 +296,10 @@ pub(super) fn over_time(
     canvas.end()
 }
 
-/// Times in nanoseconds over records per second; a point for each load.
-pub(super) fn by_load(title: &str, lines: &[Line]) -> String {
+/// Times in nanoseconds over the load; a point for each load.
+pub(super) fn by_load(title: &str, lines: &[Line], marks: &Marks) -> String {
     let x = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.0)), false, true);
-    let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)), true, false);
+    let y = Axis::of(lines.iter().flat_map(|line| line.points.iter().map(|p| p.1)).chain(marks.limits.iter().map(|l| l.ns)), true, false);
     let mut canvas = Canvas::new(title, HEIGHT);
     canvas.caption(title);
     canvas.grid_y(&y, show_time);
@@ -313,6 +313,7 @@ pub(super) fn by_load(title: &str, lines: &[Line]) -> String {
             let _ = write!(canvas.out, "<circle class=\"fill c{}\" cx=\"{cx:.1}\" cy=\"{cy:.1}\" r=\"3\"/>", i % 6);
         }
     }
+    canvas.limits(&y, &marks.limits);
     canvas.legend(lines);
     canvas.end()
 }
@@ -386,7 +387,7 @@ pub(super) fn ratios(title: &str, rows: &[(String, Ratio, bool)]) -> String {
         let _ = write!(canvas.out, "<line class=\"line {class}\" x1=\"{low:.1}\" x2=\"{high:.1}\" y1=\"{y:.1}\" y2=\"{y:.1}\"/>");
         let _ = write!(canvas.out, "<circle class=\"fill {class}\" cx=\"{:.1}\" cy=\"{y:.1}\" r=\"4\"/>", place(ratio.point));
     }
-    canvas.text(LABEL, height - 4.0, "start", "B / A, 95 % interval; grey: no winner");
+    canvas.text(LABEL, height - 4.0, "start", &format!("{title}, 95 % interval; grey: no winner"));
     canvas.end()
 }
 
@@ -445,7 +446,7 @@ mod tests {
             over_time("x", &[], &[], &Marks::default(), true, number),
             shares("x", &[]),
             ratios("x", &[]),
-            by_load("x", &[]),
+            by_load("x", &[], &Marks::default()),
         ] {
             assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>") && !svg.contains("NaN"), "{svg}");
         }

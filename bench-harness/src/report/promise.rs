@@ -7,6 +7,7 @@ use crate::result::comparison::CompareResult;
 /// As a server describes a topic.
 type Settings = BTreeMap<String, String>;
 
+const DIFFER: &str = "THE PROMISES DIFFER";
 const ADVICE: &str = "The side that promises more has more work. For equal promises set topic.replication and \
                       topic.config.min.insync.replicas, and use targets such as `kafka,durable` or `coreline,log.durability.class=replicated`.";
 
@@ -44,6 +45,29 @@ pub(super) fn words(settings: &Settings) -> String {
     format!("{replicas}, {min_isr}, {}", flush.map_or("flushes not told".to_owned(), |flush| format!("{flush} ({})", named.join(", "))))
 }
 
+/// Such as `2 of 3 replicas, flushed`. `durability` begins with the producers' `acks`.
+pub(super) fn brief(settings: &Settings, durability: &str) -> String {
+    let [(_, replicas), (_, min_isr), (_, flush)] = parts(settings);
+    let needed = match durability.split(':').next() {
+        Some("acks=0") => return "none (acks=0)".to_owned(),
+        Some("acks=1") => Some("1".to_owned()),
+        Some("acks=all") => min_isr,
+        _ => None,
+    };
+    let replicas = replicas.map(|all| match needed {
+        _ if all == "1" => "1 replica".to_owned(),
+        Some(needed) => format!("{needed} of {all} replicas"),
+        None => format!("{all} replicas"),
+    });
+    let flush = flush.map(|words| words.replace(" before the acknowledgement", "").replace("acknowledged from", "in"));
+    replicas.into_iter().chain(flush).reduce(|replicas, flush| format!("{replicas}, {flush}")).unwrap_or_else(|| "not told".to_owned())
+}
+
+/// Whether the sides are known to promise different things.
+pub(super) fn differ(result: &CompareResult) -> bool {
+    warning(result).is_some_and(|warning| warning.starts_with(DIFFER))
+}
+
 /// What a reader must know before any figure; `None` if both sides promise the same for every stream.
 pub(super) fn warning(result: &CompareResult) -> Option<String> {
     let of_streams = result.streams.iter().map(|stream| [&stream.promise[0], &stream.promise[1]]);
@@ -60,7 +84,7 @@ fn compare<'a>(streams: impl Iterator<Item = [&'a Settings; 2]>) -> Option<Strin
         }
     }
     match (unequal.join(", "), unknown.join(", ")) {
-        (unequal, _) if !unequal.is_empty() => Some(format!("THE PROMISES DIFFER in {unequal}. {ADVICE}")),
+        (unequal, _) if !unequal.is_empty() => Some(format!("{DIFFER} in {unequal}. {ADVICE}")),
         (_, unknown) if !unknown.is_empty() => {
             Some(format!("Cannot tell whether the promises are equal: a server does not tell its {unknown}."))
         }
@@ -83,6 +107,8 @@ mod tests {
         assert_eq!(said(of("3", "2", ("flush.messages", "never")), of("3", "2", replicated)), None);
         let unequal = said(of("1", "1", ("flush.messages", "never")), of("3", "2", durable));
         assert_eq!(unequal.as_deref(), Some("THE PROMISES DIFFER in replicas, min ISR, flushes"));
+        let briefly = ["acks=all: stored", "acks=1: stored", "acks=0: none"].map(|acks| brief(&of("3", "2", replicated), acks));
+        assert_eq!(briefly, ["2 of 3 replicas, not flushed", "1 of 3 replicas, not flushed", "none (acks=0)"]);
         assert!(said(Settings::new(), Settings::new()).is_some_and(|text| text.starts_with("Cannot tell")));
     }
 }

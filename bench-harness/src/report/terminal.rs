@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 use coreline_text::figures::list;
 
-use super::assignments;
 use super::nodes::{self, Table};
+use super::{assignments, harmless_lines};
 use crate::cost::ServerCost;
-use crate::number::number;
+use crate::number::{number, rounded};
 use crate::objective::{percent, share_percent, show_time};
 use crate::report::{host_line, metric_name};
 use crate::result::comparison::{CompareResult, Levels};
@@ -23,6 +23,8 @@ use crate::stats::quiet::Quiet;
 use crate::stats::{Better, Ratio, Winner};
 
 const QUANTILES: [(f64, &str); 5] = [(0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
+
+pub(super) const ABOUT_ROWS: &str = "A percentile is that of all records of a side. Other figures are geometric means of its blocks.";
 
 const DISK: &str = "disk        ";
 const OWN_DISK: &str = "load host   its own disk, not the target's: ";
@@ -149,7 +151,7 @@ pub fn run(result: &RunResult) -> String {
     if let Some(conclusion) = &result.objective {
         let _ = write!(out, "\n{}", super::conclusion::text(conclusion));
     }
-    out
+    harmless_lines(&out)
 }
 
 /// A run's distances from the floors: the kind of floor, the figure, and its value with the distance.
@@ -329,7 +331,7 @@ pub fn slo(result: &SloResult) -> String {
     if let Some(unmet) = &result.lowest_unmet {
         let _ = write!(out, "\nat {} records/s:\n{}", number(unmet.rate), super::conclusion::text(&unmet.conclusion));
     }
-    out
+    harmless_lines(&out)
 }
 
 /// The rate that a search found, and how sure it is.
@@ -380,27 +382,26 @@ pub fn compare(result: &CompareResult) -> String {
     let is_elsewhere = result.a.is_elsewhere() || result.b.is_elsewhere();
     let _ = writeln!(out, "{:<12}{}", if is_elsewhere { "load host" } else { "host" }, host_line(&result.host));
     if let Some(levels) = &result.levels {
-        let _ = writeln!(out, "capacity    {}", capacity_line(levels));
+        let _ = writeln!(out, "levels      {}", capacity_line(levels));
     }
-    let _ = writeln!(out, "blocks      {}; seed {}\n", blocks_line(result), result.seed);
-    let width = result.rows.iter().map(|row| row.figure.len()).fold(34, usize::max);
-    let _ =
-        writeln!(out, "{:<width$}{:>12}{:>12}   {:<26}{:<18}verdict", "figure (geometric mean)", "A", "B", "B/A [95 % interval]", "noise");
+    let _ = writeln!(out, "blocks      {}; seed {}\n\n{ABOUT_ROWS}", blocks_line(result), result.seed);
+    let width = result.rows.iter().map(|row| row.name().len()).fold(34, usize::max);
+    let _ = writeln!(out, "{:<width$}{:>12}{:>12}   {:<26}{:<18}verdict", "figure", "A", "B", "B/A [95 % interval]", "noise");
     let mut level = None;
     for row in &result.rows {
         if row.level != level {
             level = row.level;
             out.push_str(&level_line(result.levels.as_ref(), level).map_or(String::new(), |line| format!("{line}\n")));
         }
-        let shown = |value: Option<f64>| value.map_or("-".to_string(), number);
+        let shown = |value: Option<f64>| value.map_or("-".to_string(), rounded);
         let _ = writeln!(
             out,
             "{:<width$}{:>12}{:>12}   {:<26}{:<18}{}",
-            row.figure,
+            row.name(),
             shown(row.a),
             shown(row.b),
             row.ratio.map_or("-".into(), interval),
-            row.noise.map_or("-".into(), |noise| format!("{:.3}", noise.point)),
+            row.noise.map_or("-".into(), |noise| number(noise.point)),
             verdict_text(row.verdict, row.better)
         );
     }
@@ -417,13 +418,13 @@ pub fn compare(result: &CompareResult) -> String {
         let _ = writeln!(out, "note        {note}");
     }
     if result.interrupted {
-        let _ = writeln!(out, "INTERRUPTED: only complete pairs count");
+        let _ = writeln!(out, "INTERRUPTED: the result is incomplete");
     }
     for complaint in &result.complaints {
         let _ = writeln!(out, "INVALID, do not quote: {complaint}");
     }
     out.extend(result.gate.as_ref().map(|gate| super::gate::text(gate, "B", "A")));
-    out
+    harmless_lines(&out)
 }
 
 /// The raw disk, what held each target back, and their distances from the floor: label and text.
@@ -454,10 +455,10 @@ pub(super) fn blocks_line(result: &CompareResult) -> String {
     format!("{} alternating, {noise} of one target against itself; {kept}{warm_up}", result.blocks.len() - noise)
 }
 
-/// The capacity of both targets.
+/// What the levels are percentages of.
 pub(super) fn capacity_line(levels: &Levels) -> String {
-    let [a, b] = levels.capacity.map(number);
-    format!("A {a}, B {b} records/s; levels are percentages of {}", levels.slower)
+    let Some(([a, b], slower)) = levels.capacity.zip(levels.slower) else { return "percentages of the scenario's load".to_owned() };
+    format!("percentages of the capacity of {slower}; A has {}, and B {} records/s", rounded(a), rounded(b))
 }
 
 /// The heading of a level.
@@ -485,8 +486,8 @@ pub(super) fn described(target: &TargetInfo) -> String {
 /// A ratio with its interval.
 pub(super) fn interval(ratio: Ratio) -> String {
     match ratio.high.is_finite() {
-        true => format!("{:.3} [{:.3}, {:.3}]", ratio.point, ratio.low, ratio.high),
-        false => format!("{:.3} [one pair]", ratio.point),
+        true => format!("{} [{}, {}]", rounded(ratio.point), rounded(ratio.low), rounded(ratio.high)),
+        false => format!("{} [one pair]", rounded(ratio.point)),
     }
 }
 

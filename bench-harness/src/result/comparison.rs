@@ -16,7 +16,7 @@ use crate::stats::latency::Latency;
 use crate::stats::{Better, Ratio, Winner};
 
 /// A finished comparison.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CompareResult {
     /// Version of this schema.
     pub schema: u32,
@@ -42,6 +42,12 @@ pub struct CompareResult {
     /// Whether A and B met it under the scenario's load; `None` if each block searched for the highest rate instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answers: Option<[Answer; 2]>,
+    /// With several factors of `--scale`: the highest up to which A and B met it. `answers` are then those of the lowest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headroom: Option<[Option<f64>; 2]>,
+    /// The answer in one sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// The outcome of `--fail-if-worse`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<Gate>,
@@ -113,6 +119,9 @@ pub struct Course {
     pub durability: String,
     /// What its topics promise on A and on B, as a target has it.
     pub promise: [BTreeMap<String, String>; 2],
+    /// The latency of its records on A and on B; empty for the only stream.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub latency: BTreeMap<Metric, [Latency; 2]>,
     /// The measured phase on A and on B.
     pub moments: [Vec<Moment>; 2],
 }
@@ -217,7 +226,7 @@ pub struct Block {
     pub pair: usize,
     /// True for a pair of one target against itself.
     pub noise: bool,
-    /// Load as a percentage of the slower target's capacity, with levels.
+    /// The percentage of its level, with levels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
 }
@@ -246,7 +255,7 @@ pub enum Side {
 pub struct Row {
     /// Name and unit.
     pub figure: String,
-    /// Load as a percentage of the slower target's capacity; `None` without levels.
+    /// The percentage of its level; `None` without levels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
     /// Whether lower or higher values are better.
@@ -278,13 +287,15 @@ impl Row {
     }
 }
 
-/// The capacity of the targets and the loads.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The loads, and the capacity of the targets unless the loads are multiples of the scenario's.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Levels {
     /// Records per second that A and B acknowledged in a closed loop: geometric means of `capacity_blocks` of the comparison.
-    pub capacity: [f64; 2],
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<[f64; 2]>,
     /// The target with the smaller one.
-    pub slower: Side,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slower: Option<Side>,
     /// The loads, ascending.
     pub at: Vec<Level>,
 }
@@ -292,12 +303,15 @@ pub struct Levels {
 /// One load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Level {
-    /// Percent of the slower target's capacity.
+    /// Percent of the slower target's capacity, or of the scenario's load.
     pub percent: u32,
     /// Records per second.
     pub rate: f64,
     /// Latency of all of A's and all of B's blocks at it.
     pub latency: BTreeMap<Metric, [Latency; 2]>,
+    /// Whether A and B met the objective at it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answers: Option<[Answer; 2]>,
 }
 
 /// The warm-up of a kept server.

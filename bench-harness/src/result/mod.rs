@@ -162,6 +162,9 @@ pub struct TargetInfo {
     pub sha256: Option<String>,
     /// Why it counts as dead, if it does.
     pub died: Option<String>,
+    /// In a comparison: the user's name for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
     /// In a comparison: the commit that it was built from, by `--commit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,

@@ -36,6 +36,11 @@ pub(crate) fn of_stream(name: &str, text: &str) -> String {
     if name.is_empty() { text.to_owned() } else { format!("stream {name}: {text}") }
 }
 
+/// Whether a reason is that records were lost or damaged.
+pub(crate) fn is_harm(reason: &str) -> bool {
+    reason.ends_with(LOST) || reason.ends_with(DAMAGED)
+}
+
 /// Whether the load generator was late.
 pub fn is_late(verdict: &Validity) -> bool {
     verdict.reasons.iter().any(|reason| reason.starts_with(LATE))

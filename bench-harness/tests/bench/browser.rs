@@ -8,14 +8,15 @@ use std::process::{Command, Stdio};
 
 use coreline_bench::compare::blocks;
 use coreline_bench::report::{html, html_compare};
-use coreline_bench::result::comparison::{Block, CompareResult, Level, Levels, Measured, Side};
+use coreline_bench::result::comparison::{Block, CompareResult, Course, Level, Levels, Measured, Side};
 use coreline_bench::result::{Metric, Phase, RunResult, Validity, Window};
 use coreline_bench::stats::latency::{Latency, Recorder};
 use coreline_bench::stats::{self, Better};
 use coreline_testkit::turn;
 
 /// Writes what only a browser knows into the page, for `--dump-dom`.
-const MEASURE: &str = "<script>document.documentElement.dataset.plots=[...document.querySelectorAll('svg')]\
+const MEASURE: &str = "<script>document.documentElement.dataset.first=Math.ceil(document.getElementById('first')?.getBoundingClientRect().bottom??0);\
+document.querySelectorAll('details').forEach(d=>d.open=true);document.documentElement.dataset.plots=[...document.querySelectorAll('svg')]\
 .map(s=>{const b=s.getBoundingClientRect();return Math.round(b.width)+'x'+Math.round(b.height)}).join(' ');\
 document.documentElement.dataset.overflow=document.documentElement.scrollWidth-window.innerWidth;\
 document.documentElement.dataset.saved=JSON.parse(document.getElementById('data').textContent).scenario;</script></body>";
@@ -67,6 +68,8 @@ fn check(browser: &str, name: &str, html: &str, plots: usize) {
             let (w, h) = size.split_once('x').and_then(|(w, h)| Some((w.parse::<u32>().ok()?, h.parse::<u32>().ok()?))).expect("a size");
             assert!(w > 500 && w < width && h > 50, "{name} at {width}: a plot is {size}");
         }
+        let first: u32 = attribute(&dom, "first").parse().expect("a number");
+        assert!(width < 1280 || first <= 800, "{name}: the first screen has {first} pixels");
         let overflow: i32 = attribute(&dom, "overflow").parse().expect("a number");
         assert!(overflow <= 0, "{name} at {width}: {overflow} pixels beyond the edge");
     }
@@ -79,9 +82,9 @@ fn the_reports_work_in_a_browser() {
         return coreline_testkit::machine::missing("a browser", "no chromium-headless-shell, chromium or google-chrome");
     };
     check(&browser, "run.html", &html::run(&sample()), 4);
-    check(&browser, "compare.html", &html_compare::page_of(&sample_compare()), 3);
-    // Ratios, latency by load, percentiles of three levels, block by block.
-    check(&browser, "levels.html", &html_compare::page_of(&sample_levels()), 6);
+    check(&browser, "compare.html", &html_compare::page_of(&sample_compare()), 4);
+    // The first screen, ratios, latency by load, percentiles of three levels, block by block.
+    check(&browser, "levels.html", &html_compare::page_of(&sample_levels()), 7);
 }
 
 fn latency(scale: u64, samples: u64) -> Latency {
@@ -132,8 +135,8 @@ fn sample_levels() -> CompareResult {
     let on = |block: &Measured, percent: u32| Measured { block: Block { level: Some(percent), ..block.block }, ..block.clone() };
     result.blocks = percents.iter().flat_map(|percent| result.blocks.iter().map(|block| on(block, *percent)).collect::<Vec<_>>()).collect();
     let latency = std::mem::take(&mut result.latency);
-    let at = percents.map(|percent| Level { percent, rate: f64::from(percent) * 1234.0, latency: latency.clone() }).to_vec();
-    result.levels = Some(Levels { capacity: [123_400.0, 234_500.0], slower: Side::A, at });
+    let at = percents.map(|percent| Level { percent, rate: f64::from(percent) * 1234.0, latency: latency.clone(), answers: None }).to_vec();
+    result.levels = Some(Levels { capacity: Some([123_400.0, 234_500.0]), slower: Some(Side::A), at });
     result.notes = vec!["4 pairs of 4 s".into()];
     result
 }
@@ -158,10 +161,7 @@ fn sample_compare() -> CompareResult {
         verdict: stats::verdict(ratio, None, better),
     };
     CompareResult {
-        objective: None,
-        answers: None,
-        gate: None,
-        streams: Vec::new(),
+        streams: (0..30).map(|number| Course { stream: format!("stream-{number}"), ..Course::default() }).collect(),
         schema: 1,
         tool_version: "0".into(),
         scenario: "sample".into(),
@@ -187,6 +187,6 @@ fn sample_compare() -> CompareResult {
         blocks: blocks(6, 1).enumerate().map(|(i, b)| block(i, b)).collect(),
         repeated: Vec::new(),
         host: coreline_bench::probe::host(),
-        disk: None,
+        ..CompareResult::default()
     }
 }

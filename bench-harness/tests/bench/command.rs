@@ -63,6 +63,8 @@ fn wrong_input_ends_with_2_and_an_unreachable_target_with_3() {
         (&["compare", "latency", "--a", "h:1", "--b", "h:1", "--load-levels", "30", "--rate", "5"], 2, "leave --rate out"),
         (&["compare", "idle", "--a", "h:1", "--b", "h:1", "--load-levels", "30"], 2, "sends no records at a rate"),
         (&["compare", "latency", "--a", "h:1", "--b", "h:1", "--objective", "p99(e2e) <= 5ms"], 2, "is not measured"),
+        (&["run", "latency", "--scale", "1,2"], 2, "only `compare` takes several"),
+        (&["compare", "throughput", "--a", "h:1", "--b", "h:1", "--scale", "1,2"], 2, "needs a rate to multiply"),
         (&["slo", "latency", "--objective", "errors == 0", "--at-least", "NaN"], 2, "`NaN` is not a rate"),
         (&["run", "latency", "--json", "same", "--html", "same"], 2, "same: two outputs"),
         (&["host", "--cpus", "0"], 2, "--pacing"),

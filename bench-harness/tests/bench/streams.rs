@@ -93,13 +93,29 @@ fn a_comparison_begins_with_the_answer_of_each_side_and_one_pair_passes_no_gate(
     let [sound, lossy] = [Fault::None, Fault::Damage(3)].map(|fault| Fake::start(fault).address());
     let line = format!("compare --a {lossy} --b {sound} --pairs 1 --noise-pairs 0 --fail-if-worse 10%");
     let (code, said, json, html) = bench(&line, "p50(e2e) < 60s and p50(e2e, orders) < 60s");
-    let first: Vec<&str> = said.lines().skip(2).take(3).collect();
+    let sentence = json["summary"].as_str().expect("a sentence");
+    assert!(sentence.starts_with("This comparison is invalid and names no winner") && said.lines().nth(2) == Some(sentence), "{said}");
+    let (screen, _) = html.split_once("<details>").expect("folds");
+    assert!(screen.contains(sentence) && screen.contains("<td>web.clicks</td>") && !screen.contains("<span"), "{screen}");
+    let first: Vec<&str> = said.lines().skip(4).take(3).collect();
     assert!(first[0].starts_with("Cannot tell whether the promises are equal"), "{said}");
     assert!(first[1].starts_with(&format!("A, {lossy}, missed")) && first[2].starts_with(&format!("B, {sound}, met")), "{said}");
     assert!(said.contains("pair 1 A: stream ") && said.contains("both servers ran during all blocks"), "{said}");
     assert!(code == Some(4) && json["gate"]["outcome"] == "cannot-tell" && said.contains("it needs 4 pairs"), "{said}");
     let places = ["id=\"answer-A\"", "id=\"answer-B\"", "Stream orders", "Stream web.clicks"].map(|part| html.find(part).expect(part));
     assert!(places.is_sorted() && json["streams"][1]["moments"][1].as_array().map(Vec::len) == Some(2), "{places:?}");
+}
+
+#[test]
+fn several_factors_give_each_side_its_headroom_under_its_own_name() {
+    let _turn = turn::shared();
+    let fake = Fake::start(Fault::None).address();
+    let line = format!("compare --a {fake} --b {fake} --name-a Old --name-b New --pairs 1 --duration 1 --scale 0.5,0.25");
+    let (code, said, json, html) = bench(&line, "max(e2e, orders) < 1ns");
+    assert_eq!(code.map(|code| code == 1 || code == 4), Some(true), "{said}");
+    let rates = Vec::from_iter(json["levels"]["at"].as_array().expect("levels").iter().map(|level| level["rate"].as_f64()));
+    assert!(rates == [Some(425.0), Some(850.0)] && json["headroom"] == serde_json::json!([null, null]), "{said}");
+    assert!(said.contains(" hold 0.25 times today's load, and New ") && html.contains("<td>0.5 × orders</td>"), "{said}");
 }
 
 #[test]
