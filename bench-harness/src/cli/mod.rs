@@ -279,6 +279,9 @@ struct ServerArguments {
     /// Cap on its writes and on its reads, such as 200MB/s [default: none].
     #[arg(long, requires = "disk", value_name = "RATE", value_parser = disk_rate)]
     disk_rate: Option<u64>,
+    /// Cap on its writes and on its reads per second, such as 3000 [default: none].
+    #[arg(long, requires = "disk", value_name = "N", value_parser = clap::value_parser!(u64).range(10..=100_000_000))]
+    disk_iops: Option<u64>,
     /// CPUs for the servers, such as 0 or 0-1,4 [default: any].
     #[arg(long, value_name = "LIST")]
     server_cpus: Option<String>,
@@ -307,7 +310,7 @@ fn disk_rate(text: &str) -> Result<u64, String> {
 
 impl ServerArguments {
     fn layout(&self) -> Option<Layout> {
-        self.disk.clone().map(|file_system| Layout { file_system, bytes: self.disk_size, rate: self.disk_rate })
+        self.disk.clone().map(|file_system| Layout { file_system, bytes: self.disk_size, rate: self.disk_rate, iops: self.disk_iops })
     }
 
     fn root(&self) -> PathBuf {

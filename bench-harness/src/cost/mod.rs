@@ -58,6 +58,9 @@ pub struct ServerCost {
     pub seconds: f64,
     /// The cost for the server; `None` if this program did not start it.
     pub server: Option<ServerSpent>,
+    /// With a cap on them: the reads or the writes of the server's disk, whichever were more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_operations: Option<u64>,
     /// The whole host.
     pub host: HostLoad,
     /// Bytes of keys and values, sent and received.
@@ -121,6 +124,7 @@ impl ServerCost {
         let (server_cpu, host_cpu) = (server.as_ref().map(|s| s.cpu_s), host.busy_cpu_s);
         ServerCost {
             seconds,
+            disk_operations: None,
             server_cpu_s_per_gb: per(server_cpu, bytes, 1e9),
             server_cpu_s_per_million: per(server_cpu, records, 1e6),
             host_cpu_s_per_gb: per(host_cpu, bytes, 1e9),

@@ -1,4 +1,4 @@
-//! `--disk`: a new file system on a loop device for the servers' data. `cap` limits its rate.
+//! `--disk`: a new file system on a loop device for the servers' data. `cap` limits its bytes and operations.
 //!
 //! A keeper process, `coreline-bench keep-disk`, makes the disk and removes it when its input ends, so also after a `kill -9` of the load
 //! tester. It answers with one line: `at DIRECTORY`, or why it failed.
@@ -6,14 +6,17 @@
 mod cap;
 
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::stat::makedev;
+use procfs_core::DiskStat;
 
 use crate::error::BenchError;
-use crate::result::disk::RATE;
+use crate::result::disk::{IOPS, RATE};
 
 /// The disk that is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,13 +27,16 @@ pub struct Layout {
     pub bytes: u64,
     /// Most bytes per second, for writes and for reads each.
     pub rate: Option<u64>,
+    /// The same for operations.
+    pub iops: Option<u64>,
 }
 
 impl Layout {
     /// Its options with their values.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let always = [("--disk", self.file_system.clone()), ("--disk-size", self.bytes.to_string())];
-        always.into_iter().chain(self.rate.map(|rate| (RATE, rate.to_string()))).map(|(name, value)| (name.to_owned(), value))
+        let caps = [(RATE, self.rate), (IOPS, self.iops)].into_iter().filter_map(|(name, cap)| Some((name, cap?.to_string())));
+        always.into_iter().chain(caps).map(|(name, value)| (name.to_owned(), value))
     }
 
     /// Refuses a user who cannot make it.
@@ -69,6 +75,15 @@ impl Drop for Disk {
     }
 }
 
+/// The reads and the writes so far of the device that has this directory. The cap counts them before the kernel merges any.
+pub(crate) fn operations(dir: &Path) -> Option<[u64; 2]> {
+    let device = std::fs::metadata(dir).ok()?.dev();
+    let stats = std::fs::read_to_string("/proc/diskstats").ok()?;
+    let mut disks = stats.lines().filter_map(|line| DiskStat::from_line(line).ok());
+    let own = disks.find(|disk| makedev(disk.major as u64, disk.minor as u64) == device)?;
+    Some([own.reads + own.merged, own.writes + own.writes_merged])
+}
+
 /// Runs as the keeper until the input ends.
 pub(crate) fn keep(layout: &Layout, root: &Path) {
     if let Err(error) = hold(layout, root) {
@@ -103,7 +118,7 @@ fn hold(layout: &Layout, root: &Path) -> io::Result<()> {
     mount(Some(device.as_str()), dir.path(), Some(layout.file_system.as_str()), MsFlags::empty(), None::<&str>)
         .map_err(|error| io::Error::other(format!("mounting {device} as {}: {error}", layout.file_system)))?;
     let _mounted = Undo(|| _ = umount2(dir.path(), MntFlags::MNT_DETACH));
-    let _cap = layout.rate.map(|rate| cap::Cap::set(Path::new(&device), rate)).transpose()?;
+    let _cap = layout.rate.or(layout.iops).map(|_| cap::Cap::set(Path::new(&device), layout)).transpose()?;
     writeln!(io::stdout(), "at {}", dir.path().display())?;
     io::copy(&mut io::stdin(), &mut io::sink()).map(drop)
 }

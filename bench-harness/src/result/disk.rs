@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name of the cap among a target's settings.
 pub(crate) const RATE: &str = "--disk-rate";
+/// The same for the cap on operations.
+pub(crate) const IOPS: &str = "--disk-iops";
 
 /// Latencies, microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

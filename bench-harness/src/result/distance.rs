@@ -1,6 +1,6 @@
 //! What held a run back, and how far it is from the floor and from the raw disk. Pure.
 
-use crate::result::disk::DiskProbes;
+use crate::result::disk::{DiskProbes, IOPS};
 use crate::result::figures::{Named, comparable, server_cost};
 use crate::result::floor::{Distance, Limit};
 use crate::result::{Counts, RunResult, TargetInfo};
@@ -8,6 +8,8 @@ use crate::stats::{Better, median};
 
 /// From this share on, a resource counts as used up.
 const USED_UP: f64 = 0.85;
+/// Beside a run with this share of the CPUs, the rest may be the kernel's work for it.
+const MOST: f64 = 0.6;
 /// The figures that are compared with the floor's.
 const COMPARED: [&str; 8] =
     ["acknowledged bytes", "received bytes", "produce p50", "produce p99", "produce p99.9", "e2e p50", "e2e p99", "server CPU"];
@@ -47,19 +49,25 @@ impl Limit {
         let cost = server_cost(run).filter(|cost| cost.seconds > 0.0).unwrap_or_default();
         let server = cost.server.as_ref();
         let allowed = run.target.settings.get("--server-cpus").map(|list| list.split(',').count());
-        let busy = [cost.host.busy_cpu_s.zip(Some(cpus.max(1))), server.map(|server| server.cpu_s).zip(allowed)];
+        let share_of_cpus = |busy_s: Option<f64>| {
+            let busy = [busy_s.zip(Some(cpus.max(1))), server.map(|server| server.cpu_s).zip(allowed)];
+            busy.into_iter().flatten().map(|(busy_s, cpus)| busy_s / cost.seconds / cpus as f64).reduce(f64::max)
+        };
+        let cpu = share_of_cpus(cost.host.busy_cpu_s);
+        let own_cpu = server.and_then(|server| share_of_cpus(Some(server.cpu_s + run.measured.generator_cpu_s)));
         let probes = run.disk.clone().and_then(|probes| serde_json::from_value::<DiskProbes>(probes).ok());
         let moved = server.map(|server| (server.disk_read_bytes + server.disk_written_bytes) as f64);
         let disk = moved.zip(raw_rate(&run.target, probes.as_ref())).map(|(bytes, rate)| bytes / rate / run.measured.seconds);
-        let cpu = busy.into_iter().flatten().map(|(busy_s, cpus)| busy_s / cost.seconds / cpus as f64).reduce(f64::max);
+        let iops = run.target.settings.get(IOPS).and_then(|cap| cap.parse::<f64>().ok());
+        let disk =
+            disk.into_iter().chain(cost.disk_operations.zip(iops).map(|(done, cap)| done as f64 / cap / cost.seconds)).reduce(f64::max);
         // A thread that spins is busy at any load.
         let client = run.generator.busiest_thread.filter(|_| run.generator.spin_us == 0);
         let (counts, is_paced) = (&run.measured.counts, run.is_paced());
         let has_kept = |counts: &Counts| counts.acked as f64 >= 0.99 * counts.scheduled as f64;
         let keeps_schedule = is_paced && counts.scheduled > 0 && run.parts().all(|(_, own)| has_kept(&own.measured.counts));
         let disk_busy = server.and(cost.host.disk_busy_s).map(|busy_s| (busy_s / cost.seconds).min(1.0));
-        let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk], disk_busy) }.to_owned();
-        Some(Limit { cause, client, cpu, disk, disk_busy })
+        Some(Limit { cause: String::new(), client, cpu, own_cpu, disk, disk_busy }.with_cause(keeps_schedule))
     }
 
     /// The medians of several runs. A search keeps its schedule by design, so there only the resources count.
@@ -67,9 +75,25 @@ impl Limit {
         let share = |of: fn(&Limit) -> Option<f64>| median(&all.iter().filter_map(of).collect::<Vec<_>>());
         let (client, cpu, disk) = (share(|one| one.client), share(|one| one.cpu), share(|one| one.disk));
         let keeps_schedule = !is_search && 2 * all.iter().filter(|one| one.cause == "schedule").count() > all.len();
-        let disk_busy = share(|one| one.disk_busy);
-        let cause = if keeps_schedule { "schedule" } else { most_used([client, cpu, disk], disk_busy) }.to_owned();
-        (!all.is_empty()).then_some(Limit { cause, client, cpu, disk, disk_busy })
+        let (own_cpu, disk_busy) = (share(|one| one.own_cpu), share(|one| one.disk_busy));
+        (!all.is_empty()).then(|| Limit { cause: String::new(), client, cpu, own_cpu, disk, disk_busy }.with_cause(keeps_schedule))
+    }
+
+    /// Other programs may take just the CPU time that a run leaves while it waits for its disk, so what the run itself uses up comes first.
+    /// A disk that always has a request may still take more side by side, so that is weaker evidence.
+    fn with_cause(self, keeps_schedule: bool) -> Limit {
+        let is_used_up = |share: Option<f64>| share.is_some_and(|share| share >= USED_UP);
+        let own_cpu = self.own_cpu.or(self.cpu);
+        let own =
+            [("client", self.client), ("cpu", own_cpu), ("disk", self.disk)].into_iter().filter_map(|(name, share)| Some((name, share?)));
+        let cause = match own.filter(|(_, share)| *share >= USED_UP).max_by(|a, b| a.1.total_cmp(&b.1)) {
+            _ if keeps_schedule => "schedule",
+            Some((name, _)) => name,
+            None if is_used_up(self.disk_busy) && !(is_used_up(self.cpu) && own_cpu >= Some(MOST)) => "disk",
+            None if is_used_up(self.cpu) => "cpu",
+            None => "unknown",
+        };
+        Limit { cause: cause.to_owned(), ..self }
     }
 
     /// One line for a report.
@@ -79,15 +103,11 @@ impl Limit {
             shares.iter().filter_map(|(name, share)| share.map(|share| format!("{:.0} % of the {name}", share * 100.0))).collect();
         let are_all_measured = self.client.and(self.cpu).and(self.disk.or(self.disk_busy)).is_some();
         let cause = if self.cause == "unknown" && are_all_measured { "none of client, CPU and disk" } else { &self.cause };
-        if shares.is_empty() { cause.to_owned() } else { format!("{cause}; used were {}", shares.join(", ")) }
+        let others = self.cpu.zip(self.own_cpu).map(|(all, own)| all - own).filter(|share| *share >= 1.0 - MOST);
+        let others =
+            others.map_or(String::new(), |share| format!("; other programs and the kernel took {:.0} % of the CPUs", share * 100.0));
+        if shares.is_empty() { cause.to_owned() } else { format!("{cause}; used were {}{others}", shares.join(", ")) }
     }
-}
-
-/// A disk that always has a request may still take more side by side, so that counts only if nothing else is used up.
-fn most_used(shares: [Option<f64>; 3], disk_busy: Option<f64>) -> &'static str {
-    let otherwise = if disk_busy.is_some_and(|share| share >= USED_UP) { "disk" } else { "unknown" };
-    let known = ["client", "cpu", "disk"].into_iter().zip(shares).filter_map(|(name, share)| Some((name, share?)));
-    known.filter(|(_, share)| *share >= USED_UP).max_by(|a, b| a.1.total_cmp(&b.1)).map_or(otherwise, |(name, _)| name)
 }
 
 #[cfg(test)]
@@ -141,6 +161,23 @@ mod tests {
             run.server_cost.as_mut().expect("sampled")["host"]["disk_busy_s"] = busy_s.into();
             assert_eq!(cause(&run), expected);
         }
+    }
+
+    #[test]
+    fn other_programs_on_the_cpus_do_not_hide_a_full_disk() {
+        let beside_others = |written_mib, change: fn(&mut RunResult)| {
+            let mut run = run(0.2, 5.0, written_mib);
+            run.server_cost.as_mut().expect("sampled")["host"]["busy_cpu_s"] = 40.0.into();
+            change(&mut run);
+            Limit::of(&run, 4).expect("records moved").cause
+        };
+        assert_eq!([beside_others(1_800, |_| {}), beside_others(100, |_| {})], ["disk", "cpu"]);
+        assert_eq!(beside_others(100, |run| run.server_cost.as_mut().expect("sampled")["host"]["disk_busy_s"] = 9.5.into()), "disk");
+        let at_the_cap = |run: &mut RunResult| {
+            run.target.settings.insert(IOPS.into(), "300".into());
+            run.server_cost.as_mut().expect("sampled")["disk_operations"] = 2_900.into();
+        };
+        assert_eq!(beside_others(100, at_the_cap), "disk");
     }
 
     #[test]

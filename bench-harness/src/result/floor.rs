@@ -63,7 +63,10 @@ pub struct Limit {
     pub client: Option<f64>,
     /// The CPUs of this host, or those of `--server-cpus` if they were busier.
     pub cpu: Option<f64>,
-    /// The server's reads and writes, of the raw disk's rate.
+    /// The same without what other programs took.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_cpu: Option<f64>,
+    /// The server's reads and writes, of the raw disk's rate; or their number, of `--disk-iops`, if that is more.
     pub disk: Option<f64>,
     /// The time in which the busiest disk of the server's host had a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -15,7 +15,7 @@ use crate::admin::promise::{io_of, version_of};
 use crate::client::topology::Topology;
 use crate::conclusion::conclude;
 use crate::cost::{HostCounts, Moment, ServerCost, SyscallCounter};
-use crate::disk::Layout;
+use crate::disk::{self, Layout};
 use crate::error::BenchError;
 use crate::interrupt::{self, Flag};
 use crate::objective::Objective;
@@ -135,6 +135,10 @@ pub(crate) fn observe(
     let mut observer = Observer {
         // `--admin` is for a server that this program did not start.
         admin: if server.local().is_some() { watch.admin().map(str::to_string) } else { around.admin.clone() },
+        capped_dir: server
+            .local()
+            .filter(|_| around.disk.as_ref().is_some_and(|disk| disk.iops.is_some()))
+            .map(|local| local.home().dir.clone()),
         watch,
         flag: Arc::clone(flag),
         ..Observer::default()
@@ -302,6 +306,9 @@ struct Observer {
     calls: Option<Result<SyscallCounter, String>>,
     counted: Option<Result<u64, String>>,
     scrapes: [Option<Result<Scrape, String>>; 2],
+    /// A directory on the disk whose operations have a cap.
+    capped_dir: Option<PathBuf>,
+    operations: [Option<[u64; 2]>; 2],
 }
 
 impl Observer {
@@ -312,11 +319,13 @@ impl Observer {
                 Some(self.watch.pid().ok_or_else(|| "this program did not start the server".to_string()).and_then(SyscallCounter::start));
         }
         self.begin = Some(self.moment());
+        self.operations[0] = self.capped_dir.as_deref().and_then(disk::operations);
     }
 
     fn end(&mut self) {
         if self.begin.is_some() && self.end.is_none() {
             self.end = Some(self.moment());
+            self.operations[1] = self.capped_dir.as_deref().and_then(disk::operations);
             self.counted = self.calls.take().map(|calls| calls.and_then(SyscallCounter::stop));
             self.scrapes[1] = self.scrape();
         }
@@ -343,7 +352,9 @@ impl Observer {
         if let (Some(begin), Some(end)) = (&self.begin, &self.end) {
             let calls = self.counted.unwrap_or_else(|| Err("use --syscalls".into()));
             let (records, bytes) = (counts.acked + counts.received, counts.acked_bytes + counts.received_bytes);
-            let cost = ServerCost::between(begin, end, records, bytes, calls);
+            let both = self.operations[0].zip(self.operations[1]);
+            let disk_operations = both.map(|(before, after)| after[0].saturating_sub(before[0]).max(after[1].saturating_sub(before[1])));
+            let cost = ServerCost { disk_operations, ..ServerCost::between(begin, end, records, bytes, calls) };
             match sampled_elsewhere(cost.seconds, result.measured.seconds).filter(|_| !is_counted) {
                 Some(why) => result.verdict.notes.push(why),
                 None => result.server_cost = json(&cost),

@@ -9,8 +9,8 @@ use super::pauses::Cumulative;
 
 /// Longest wait for the server's answer.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Largest answer that is read, in bytes.
-const ANSWER_BYTES_MAX: u64 = 32 << 20;
+/// Largest answer that is read, in bytes. A node has about 145 kB for each shard.
+const ANSWER_BYTES_MAX: u64 = 256 << 20;
 const BAND_REQUESTS: &str = "coreline_request_band_requests_total";
 const BAND_STAGE_SECONDS: &str = "coreline_request_band_stage_seconds_total";
 

@@ -19,8 +19,8 @@ fn a_bulk_load_lasts_until_the_page_cache_is_on_the_capped_disk() {
     let _turn = turn::shared();
     let (dir, bench) = (tempfile::tempdir().expect("a directory"), env!("CARGO_BIN_EXE_coreline-bench"));
     let log = dir.path().join("log");
-    let line =
-        "run bulk-load --set preload.bytes=16m --disk ext4 --disk-size 128m --disk-rate 8MiB/s --data-root . --no-probe --json r.json";
+    let line = "run bulk-load --set preload.bytes=16m --disk ext4 --disk-size 128m --disk-rate 8MiB/s --disk-iops 5000 --data-root . --no-probe \
+         --json r.json";
     let mut command = Command::new(bench);
     command.args(line.split(' ')).args(["--target", SERVER]).env("BENCH", bench).env("LOG", &log).current_dir(&dir);
     let mut child = process::Ended::logging_to(&mut command, fs::File::create(&log).expect("a file")).expect("it runs");
@@ -30,7 +30,7 @@ fn a_bulk_load_lasts_until_the_page_cache_is_on_the_capped_disk() {
         return assert!(code == Some(3) && said.contains("needs root"), "{said}");
     }
     if let Some(why) =
-        said.lines().find(|line| ["losetup: ", "mounting ", "--disk-rate needs", "/sys/fs/cgroup"].iter().any(|it| line.contains(it)))
+        said.lines().find(|line| ["losetup: ", "mounting ", "a cap needs", "/sys/fs/cgroup"].iter().any(|it| line.contains(it)))
     {
         return machine::skipped(why);
     }
