@@ -67,7 +67,7 @@ impl HostsArguments {
             hosts: &names,
             ssh: Ssh { config: self.ssh_config.clone(), program: self.host_program.clone(), timeout_s: self.host_timeout },
             scenario,
-            text: scenario::show(&source.scenario, &source.overrides(), &server.client_files(asked.named.as_slice()))?,
+            text: scenario::show(&source.scenario, &source.overrides()?, &server.client_files(asked.named.as_slice()))?,
             brokers: &brokers,
             protection: protection.as_deref(),
             admin: server.admin.as_deref(),

@@ -73,7 +73,8 @@ impl Load {
         const INSIDE_S: f64 = 1e-6;
         std::iter::from_fn(move || {
             let (rate, end_s) = Some(self.piece(at_s + INSIDE_S)).filter(|_| at_s + INSIDE_S < end)?;
-            let from_s = std::mem::replace(&mut at_s, end_s.min(end).max(at_s + INSIDE_S));
+            let from_s = at_s;
+            at_s = end_s.min(end).max(at_s + INSIDE_S);
             Some((rate, at_s - from_s))
         })
     }

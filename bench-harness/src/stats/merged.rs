@@ -2,14 +2,13 @@
 //!
 //! A mean of the blocks' percentiles hides a block that was very slow, so the histograms are merged. The records of a block are correlated,
 //! so the bootstrap draws whole pairs and merges those. Its interval is lopsided if one block decides a percentile, and stays so.
+//! A bootstrap of few pairs is too narrow, so the interval also covers Student's interval of the pairs' own ratios.
 
-use coreline_tuning::prove::stats::t_quantile;
+use coreline_tuning::prove::stats::{mean, t_quantile};
 
 use super::latency::Latency;
 use super::{RESAMPLES, Ratio, SplitMix64, central};
 
-/// With fewer pairs even the lowest and the highest of them miss the truth more often than once in twenty times.
-const BOOTSTRAP_PAIRS_MIN: usize = 6;
 /// The width of a histogram's bucket, as a logarithm.
 const BUCKET: f64 = 0.001;
 
@@ -53,14 +52,11 @@ pub(crate) fn quantile(draws: &[Draw], side: usize, quantile: f64) -> Option<u64
 
 /// B / A of that quantile. `None` without a pair that has records on both sides.
 pub(crate) fn ratio(draws: &[Draw], quantile: f64, seed: u64) -> Option<Ratio> {
-    let of_pair = |[a, b]: &Draw| Some((a.at_rank(quantile)?.max(1) as f64, b.at_rank(quantile)?.max(1) as f64));
-    let of_pairs = super::ratio(&Vec::from_iter(draws.iter().filter_map(of_pair)), seed)?;
+    let of_pair = |[a, b]: &Draw| Some((b.at_rank(quantile)?.max(1) as f64 / a.at_rank(quantile)?.max(1) as f64).ln());
+    let of_pairs = Some(Vec::from_iter(draws.iter().filter_map(of_pair))).filter(|logs| !logs.is_empty())?;
     let [a, b] = [0, 1].map(|side| Ranks::of(draws, side));
     let log = |times: &[u64]| Some(b.log_at(quantile, times)? - a.log_at(quantile, times)?);
     let point = log(&vec![1; draws.len()])?;
-    if of_pairs.pairs == 1 {
-        return Some(Ratio { point: point.exp(), ..of_pairs });
-    }
     let mut random = SplitMix64::new(seed);
     let resample = |_| {
         let mut times = vec![0; draws.len()];
@@ -68,16 +64,21 @@ pub(crate) fn ratio(draws: &[Draw], quantile: f64, seed: u64) -> Option<Ratio> {
         log(&times)
     };
     let (low, high) = central((0..RESAMPLES).filter_map(resample).chain([point]).collect());
-    let (below, above) = ((point - low).max(0.0), (high - point).max(0.0));
-    // A bootstrap of few pairs is too narrow by the factor of Student's t. The shorter half is the one that no single block has stretched.
-    let pairs = of_pairs.pairs as f64;
-    let factor = (pairs / (pairs - 1.0)).sqrt() * t_quantile(0.975, pairs - 1.0) / 1.96;
-    let margin = ((factor - 1.0) * below.min(above)).max(BUCKET);
-    let (mut low, mut high) = ((point - below - margin).exp(), (point + above + margin).exp());
-    if of_pairs.pairs < BOOTSTRAP_PAIRS_MIN {
-        (low, high) = (low.min(of_pairs.low), high.max(of_pairs.high));
-    }
-    Some(Ratio { point: point.exp(), low, high, pairs: of_pairs.pairs })
+    let (pairs, (middle, half)) = (of_pairs.len(), usual_pair(of_pairs));
+    let (low, high) = (low.min(middle - half).min(point - BUCKET), high.max(middle + half).max(point + BUCKET));
+    Some(Ratio { point: point.exp(), low: low.exp(), high: high.exp(), pairs })
+}
+
+/// The middle and half the width of Student's interval. It only ever widens the bootstrap's, which has the extreme pairs. So from eight
+/// pairs on it is that of a trimmed mean (Tukey and McLaughlin), or one slow block would widen it on both sides.
+fn usual_pair(mut logs: Vec<f64>) -> (f64, f64) {
+    logs.sort_by(f64::total_cmp);
+    let cut = logs.len().saturating_sub(3) / 5;
+    let kept = &logs[cut..logs.len() - cut];
+    let winsorized = Vec::from_iter(logs.iter().map(|log| log.clamp(kept[0], kept[kept.len() - 1])));
+    let (center, freedom) = (mean(&winsorized), kept.len() as f64 - 1.0);
+    let error = (winsorized.iter().map(|log| (log - center).powi(2)).sum::<f64>() / (freedom * kept.len() as f64)).sqrt();
+    (mean(kept), if freedom > 0.0 { error * t_quantile(0.975, freedom) } else { f64::INFINITY })
 }
 
 #[cfg(test)]
@@ -118,13 +119,13 @@ pub(crate) mod tests {
     fn the_interval_covers_the_truth_about_as_often_as_it_says() {
         let mut random = SplitMix64::new(3);
         let mut noisy = || block(100.0 * (0.2 * ((0..12).map(|_| random.below(1_000)).sum::<usize>() as f64 / 1e3 - 6.0)).exp(), 0);
-        for pairs in [4, 6, 10] {
+        let missed = [4, 6, 10].map(|pairs| {
             let mut misses = |seed: &u64| {
                 let draws = Vec::from_iter((0..pairs).map(|_| [noisy(), noisy()]));
                 ratio(&draws, 0.99, *seed).is_some_and(|ratio| ratio.low > 1.0 || ratio.high < 1.0)
             };
-            let missed = (0..40).filter(&mut misses).count();
-            assert!(missed <= 4, "{missed} of 40 with {pairs} pairs; 2 are expected");
-        }
+            (0..30).filter(&mut misses).count()
+        });
+        assert!(missed.iter().sum::<usize>() <= 7, "{missed:?} of 30 each; 4.5 of all are what 95 % lets through");
     }
 }
