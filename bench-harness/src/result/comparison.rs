@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conclusion::Conclusion;
 use super::disk::DiskProbes;
+use super::figures::is_percentile;
 use super::validity::is_late;
 use super::{Metric, TargetInfo};
 use crate::stages::Pauses;
@@ -15,7 +16,7 @@ use crate::stats::latency::Latency;
 use crate::stats::{Better, Ratio, Winner};
 
 /// A finished comparison.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CompareResult {
     /// Version of this schema.
     pub schema: u32,
@@ -41,6 +42,12 @@ pub struct CompareResult {
     /// Whether A and B met it under the scenario's load; `None` if each block searched for the highest rate instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answers: Option<[Answer; 2]>,
+    /// With several factors of `--scale`: the highest up to which A and B met it. `answers` are then those of the lowest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headroom: Option<[Option<f64>; 2]>,
+    /// The answer in one sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// The outcome of `--fail-if-worse`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<Gate>,
@@ -112,6 +119,9 @@ pub struct Course {
     pub durability: String,
     /// What its topics promise on A and on B, as a target has it.
     pub promise: [BTreeMap<String, String>; 2],
+    /// The latency of its records on A and on B; empty for the only stream.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub latency: BTreeMap<Metric, [Latency; 2]>,
     /// The measured phase on A and on B.
     pub moments: [Vec<Moment>; 2],
 }
@@ -133,6 +143,11 @@ impl CompareResult {
     /// Whether each block searched for the highest rate that meets the objective.
     pub(crate) fn is_search(&self) -> bool {
         self.objective.is_some() && self.answers.is_none()
+    }
+
+    /// Whether it may be quoted.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.complaints.is_empty() && !self.interrupted
     }
 
     /// A and B.
@@ -177,6 +192,12 @@ pub struct Measured {
     /// Seconds of the measured phase in which records were due and none was acknowledged.
     #[serde(default, skip_serializing_if = "super::is_zero")]
     pub stalled_s: u32,
+    /// Seconds that the slowest record took beyond the usual time and the load generator's lateness.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_stall_s: Option<f64>,
+    /// The records behind its percentiles, by the words that their names begin with. A file has only those of all blocks together.
+    #[serde(skip)]
+    pub histograms: BTreeMap<String, Latency>,
     /// The pauses of a Coreline's shards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pauses: Vec<Pauses>,
@@ -205,7 +226,7 @@ pub struct Block {
     pub pair: usize,
     /// True for a pair of one target against itself.
     pub noise: bool,
-    /// Load as a percentage of the slower target's capacity, with levels.
+    /// The percentage of its level, with levels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
 }
@@ -234,12 +255,15 @@ pub enum Side {
 pub struct Row {
     /// Name and unit.
     pub figure: String,
-    /// Load as a percentage of the slower target's capacity; `None` without levels.
+    /// The percentage of its level; `None` without levels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
     /// Whether lower or higher values are better.
     pub better: Better,
-    /// Geometric mean over A's blocks in complete pairs, so that B / A is the ratio; without a ratio the median of all blocks.
+    /// It is a percentile of the records of all blocks of each side.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub of_all_records: bool,
+    /// That percentile of A, or else the geometric mean over A's blocks in complete pairs; without a ratio the median of all blocks.
     pub a: Option<f64>,
     /// The same of B.
     pub b: Option<f64>,
@@ -254,17 +278,24 @@ pub struct Row {
 impl Row {
     /// Its figure after its level, if it has one.
     pub(crate) fn label(&self) -> String {
-        self.level.map_or(self.figure.clone(), |percent| format!("{percent} %: {}", self.figure))
+        self.level.map_or(self.name(), |percent| format!("{percent} %: {}", self.name()))
+    }
+
+    /// Its figure. Stock clients give no histograms, and releases before 0.4.0 merged none: a mean of percentiles is no percentile.
+    pub(crate) fn name(&self) -> String {
+        if is_percentile(&self.figure) && !self.of_all_records { format!("mean of blocks: {}", self.figure) } else { self.figure.clone() }
     }
 }
 
-/// The capacity of the targets and the loads.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The loads, and the capacity of the targets unless the loads are multiples of the scenario's.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Levels {
     /// Records per second that A and B acknowledged in a closed loop: geometric means of `capacity_blocks` of the comparison.
-    pub capacity: [f64; 2],
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<[f64; 2]>,
     /// The target with the smaller one.
-    pub slower: Side,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slower: Option<Side>,
     /// The loads, ascending.
     pub at: Vec<Level>,
 }
@@ -272,12 +303,15 @@ pub struct Levels {
 /// One load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Level {
-    /// Percent of the slower target's capacity.
+    /// Percent of the slower target's capacity, or of the scenario's load.
     pub percent: u32,
     /// Records per second.
     pub rate: f64,
     /// Latency of all of A's and all of B's blocks at it.
     pub latency: BTreeMap<Metric, [Latency; 2]>,
+    /// Whether A and B met the objective at it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answers: Option<[Answer; 2]>,
 }
 
 /// The warm-up of a kept server.
