@@ -104,6 +104,11 @@ impl Replay {
         self.ticks.iter().sum()
     }
 
+    /// The most records that came within 10 ms, if its ticks are that short.
+    pub(super) fn most_at_once(&self) -> Option<f64> {
+        self.ticks.iter().copied().reduce(f64::max).filter(|_| self.grid.tick_ms() <= 10)
+    }
+
     /// The seconds of a tick and the rate of each, if a rate for each second would flatten bursts. So many records are sent together anyway.
     pub(super) fn bursts(&self, round_records: f64) -> Option<(f64, impl Iterator<Item = f64>)> {
         let per_step = self.grid.ticks_per_step as usize;

@@ -125,6 +125,13 @@ impl<'a> Table<'a> {
         self.sums.batch_records.mean() * self.first.sample.batches_at_once.unwrap_or(1.0)
     }
 
+    /// Whether a producer had so many batches waiting in a burst that they would have grown if its client let them.
+    fn has_full_batches(&self) -> bool {
+        let strands = self.first.sample.producers_at_once.max(1) * self.stream.topics.len() * self.partitions;
+        let most = self.replay.most_at_once().filter(|_| self.replay.bursts(self.round_records()).is_some());
+        most.is_some_and(|records| records / self.sums.batch_records.mean() / strands as f64 > BATCHES_WAITING)
+    }
+
     fn peak_bytes(&self) -> f64 {
         self.replay.rates.peak * self.sums.record_bytes()
     }
@@ -307,7 +314,10 @@ impl<'a> Table<'a> {
             sizes => format!("producers.batch_records = \"{}\"", mix::show(sizes)),
         });
         let accepted = settings.number("max.message.bytes");
-        if sums.largest_bytes > BATCH_BYTES_USUAL || codec == Compression::None && (0..BATCH_BYTES_USUAL as i64).contains(&accepted) {
+        if sums.largest_bytes > BATCH_BYTES_USUAL
+            || self.has_full_batches()
+            || codec == Compression::None && (0..BATCH_BYTES_USUAL as i64).contains(&accepted)
+        {
             out.line(format!("producers.batch_bytes = {}", sums.largest_bytes.clamp(128, 32 << 20)));
         }
         if let Some(at_once) = sample.batches_at_once.filter(|at_once| *at_once > 1.05) {
@@ -476,6 +486,8 @@ const IDLE_PARTITIONS_MAX: usize = 10_000;
 const VALUE_BYTES_MAX: f64 = (16 << 20) as f64;
 /// What a run allows unless it is told otherwise.
 const BATCH_BYTES_USUAL: usize = 1_000_000;
+/// For one partition, more than a client has in flight.
+const BATCHES_WAITING: f64 = 5.0;
 /// Per second, with room to spare.
 const BATCHES_PER_PRODUCER: f64 = 1_000.0;
 const BATCHES_PER_THREAD: f64 = 30_000.0;

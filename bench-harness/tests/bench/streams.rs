@@ -111,7 +111,7 @@ fn several_factors_give_each_side_its_headroom_under_its_own_name() {
     let _turn = turn::shared();
     let fake = Fake::start(Fault::None).address();
     let line = format!("compare --a {fake} --b {fake} --name-a Old --name-b New --pairs 1 --duration 1 --scale 0.5,0.25");
-    let (code, said, json, html) = bench(&line, "max(e2e, orders) < 1ns");
+    let (code, said, json, html) = bench(&line, "max(e2e, orders) < 1us");
     assert_eq!(code.map(|code| code == 1 || code == 4), Some(true), "{said}");
     let rates = Vec::from_iter(json["levels"]["at"].as_array().expect("levels").iter().map(|level| level["rate"].as_f64()));
     assert!(rates == [Some(425.0), Some(850.0)] && json["headroom"] == serde_json::json!([null, null]), "{said}");
