@@ -72,8 +72,6 @@ fn a_change_that_deletes_says_how_many_and_needs_execute_and_a_harmless_one_does
     for (line, said) in [
         ("topic alter t --set retention.ms=7d", "270 records of topic 't' at once, by retention.ms=604800000"),
         ("topic alter t --set retention.ms=14", "300 records"),
-        ("topic alter t --unset retention.ms", "70 records"),
-        ("config unset topic t retention.ms", "70 records"),
         ("config set topic t retention.bytes=1", "270 records"),
         ("topic alter t --set cleanup.policy=compact", "300 records of topic 't' when compaction reaches them"),
         ("topic alter t --set retention.ms=2m", "270 records of topic 't' at once, and up to 30 more as they expire in the next 5 minutes"),
@@ -85,9 +83,10 @@ fn a_change_that_deletes_says_how_many_and_needs_execute_and_a_harmless_one_does
         ran(&cluster, &format!("{line} --dry-run")).fails_with(0, &[said]);
     }
     // These came late, so an inherited retention counts from their arrival.
-    let said =
-        ran(&cluster, "config set broker all log.retention.ms=1d --dry-run").fails_with(0, &["later on, up to 40 records go sooner"]);
-    assert!(!said.contains("--execute"), "{said}");
+    for (line, later) in [("config set broker all log.retention.ms=1d", 40), ("topic alter t --unset retention.ms", 300)] {
+        let said = ran(&cluster, &format!("{line} --dry-run")).fails_with(0, &[&format!("later on, up to {later} records go sooner")]);
+        assert!(!said.contains("--execute"), "{said}");
+    }
     assert_eq!(run(&cluster, "config get topic t retention.ms"), "-1\n");
     for line in ["topic alter t --set retention.ms=200d --set retention.bytes=1GiB", "config set broker all log.retention.ms=60d"] {
         assert_eq!(ran(&cluster, line).fails_with(0, &[]), "");
@@ -98,6 +97,10 @@ fn a_change_that_deletes_says_how_many_and_needs_execute_and_a_harmless_one_does
         left => Err(format!("{left} records")),
     });
     assert_eq!(records(&cluster, "follows").len(), 40);
+    run(&cluster, "config set broker all log.retention.bytes=0 --execute");
+    for line in ["topic alter t --unset retention.bytes", "config unset topic t retention.bytes"] {
+        ran(&cluster, line).fails_with(1, &["230 records", "nothing was changed"]);
+    }
 }
 
 #[test]
@@ -114,7 +117,7 @@ fn a_protected_topic_refuses_every_client_on_every_node_but_only_what_lets_recor
     let refused = ["100 records of topic 't'", "--unset delete.protection.enable"];
     ran(&cluster, "topic alter t --set retention.ms=7d --execute").fails_with(1, &refused);
     ran(&cluster, "topic alter t --set retention.ms=7d --unset delete.protection.enable --execute").fails_with(1, &refused);
-    ran(&cluster, "config set broker all log.retention.ms=7d --execute").fails_with(1, &refused);
+    ran(&cluster, "config set broker all log.retention.ms=7d --execute").fails_with(1, &["topic 't' go", refused[1]]);
     for line in ["topic trim t -o end", "topic trim t -o end --dry-run"] {
         ran(&cluster, line).fails_with(1, &["POLICY_VIOLATION", refused[1]]);
     }

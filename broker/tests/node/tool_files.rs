@@ -53,7 +53,7 @@ fn what_the_commands_print_and_what_other_tools_write_is_read() {
         assert_eq!(run(&format!("consume t -e -F {}", file.display()), "").ok(), wanted);
     }
     std::fs::write(&file, "clusters=east\neast.bootstrap.servers=127.0.0.1:1\n").unwrap();
-    run(&format!("topic delete t -F {}", file.display()), "").fails(1, "names brokers only under another name");
+    run(&format!("topic delete t -F {}", file.display()), "").fails(2, "names brokers only under another name");
 
     let plan = run("topic trim t -o 1 --dry-run --json", "").ok();
     run("topic delete t", "").ok();
