@@ -61,5 +61,5 @@ fn what_the_commands_print_and_what_other_tools_write_is_read() {
     run("topic trim t --from-file -", &plan).fails(1, "the file is of another topic 't'");
 
     let mut local = cli::command(CORELINE, broker.addr, &["consume", "t", "-e", "-o", "@2026-11-22 10:00 local"]);
-    cli::feed(local.env("TZ", "Europe/Berlinn"), b"").fails(1, "TZ=Europe/Berlinn is not known");
+    cli::feed(local.env("TZ", "Europe/Berlinn"), b"").fails(2, "TZ=Europe/Berlinn is not known");
 }
