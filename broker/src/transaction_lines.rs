@@ -81,7 +81,7 @@ impl Call for calls::Call {
     }
 
     fn suits(&self, link: &Link) -> bool {
-        calls::Call::suits(self, link.other())
+        self.suits_older_nodes() || link.other().has_forecasts()
     }
 
     async fn serve(self, shard: &Rc<Shard>) -> Option<calls::Reply> {

@@ -16,7 +16,6 @@ use crate::coordinator::share::state::{Response, Step};
 use crate::metadata::feature;
 use crate::metadata::image::SHARE_STATE_TOPIC;
 use crate::partition::messages::{Acks, Appender, EpochQuery, OffsetQuery, PartitionReply, PartitionRequest, ProducePart};
-use crate::peer::hello::Hello;
 use crate::runtime::clock;
 use crate::shard::{Shard, ShardReply};
 use crate::spare::List;
@@ -46,9 +45,9 @@ pub(in crate::shard) enum Errand {
 }
 
 impl Call {
-    /// Whether that node can read it.
-    pub fn suits(&self, node: &Hello) -> bool {
-        !matches!(self.errand, Errand::Before(_)) || node.has_forecasts()
+    /// Whether a node of release 0.3.0 can read it.
+    pub fn suits_older_nodes(&self) -> bool {
+        !matches!(self.errand, Errand::Before(_))
     }
 }
 
