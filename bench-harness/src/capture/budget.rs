@@ -14,7 +14,7 @@ pub(super) struct Budget {
     pub(super) lookups: u64,
     /// By topic: the bytes of a batch, as far as they are known.
     pub(super) batch_bytes: Vec<u64>,
-    /// By topic: the lookups that have found a record. The others have loaded no batch.
+    /// By topic: the lookups that have found a record. The others are answered from memory.
     hits: Vec<u64>,
 }
 
@@ -27,7 +27,7 @@ impl Budget {
         INDEX_BYTES + self.batch_bytes[topic]
     }
 
-    /// Returns what it has cost.
+    /// Returns the bytes that it counts as for the rate, which also limits the number of requests.
     pub(super) fn count_lookup(&mut self, topic: usize, is_hit: bool) -> u64 {
         self.lookups += 1;
         self.hits[topic] += u64::from(is_hit);
@@ -36,9 +36,7 @@ impl Budget {
 
     /// Of fetches and lookups together.
     pub(super) fn spent_bytes(&self) -> u64 {
-        self.fetched_bytes
-            + self.lookups * INDEX_BYTES
-            + self.hits.iter().zip(&self.batch_bytes).map(|(hits, bytes)| hits * bytes).sum::<u64>()
+        self.fetched_bytes + self.hits.iter().enumerate().map(|(topic, hits)| hits * self.lookup_bytes(topic)).sum::<u64>()
     }
 
     /// One of so many parts of what is left.

@@ -109,19 +109,22 @@ impl Replay {
         self.ticks.iter().copied().reduce(f64::max).filter(|_| self.grid.tick_ms() <= 10)
     }
 
-    /// The seconds of a tick and the rate of each, if a rate for each second would flatten bursts. So many records are sent together anyway.
-    pub(super) fn bursts(&self, round_records: f64) -> Option<(f64, impl Iterator<Item = f64>)> {
+    /// The seconds of a tick and the rate of each, if a rate for each second would flatten bursts. A batch is sent at once at any rate.
+    pub(super) fn bursts(&self, batch_records: f64) -> Option<(f64, impl Iterator<Item = f64>)> {
         let per_step = self.grid.ticks_per_step as usize;
-        let in_bursts = |length: usize| -> f64 {
+        let in_bursts = |length: usize, more_batches: f64| -> f64 {
             let of_step = |step: &[f64]| -> f64 {
                 // Independent senders come together by chance, as Poisson has it.
-                let mean = step.iter().sum::<f64>() / round_records * length as f64 / per_step as f64;
-                let chance = (mean + 4.0 * mean.sqrt() + 2.0).max(BURST * mean) * round_records;
+                let mean = step.iter().sum::<f64>() / batch_records * length as f64 / per_step as f64;
+                let chance = (mean + 4.0 * mean.sqrt() + more_batches).max(BURST * mean) * batch_records;
                 step.chunks(length).map(|ticks| ticks.iter().sum::<f64>()).filter(|records| *records > chance).sum()
             };
             self.ticks.chunks(per_step).map(of_step).sum()
         };
-        let has_bursts = [1, 10].into_iter().any(|length| length < per_step && in_bursts(length) >= IN_BURSTS_MIN * self.records());
+        // Two batches meet by chance now and then, but not for half of all records.
+        let is_more_than_chance =
+            |length| in_bursts(length, 2.0) >= IN_BURSTS_MIN * self.records() || in_bursts(length, 1.0) >= self.records() / 2.0;
+        let has_bursts = [1, 10].into_iter().any(|length| length < per_step && is_more_than_chance(length));
         let tick_s = self.grid.tick_ms() as f64 / 1e3;
         has_bursts.then(|| (tick_s, self.ticks.iter().map(move |records| records / tick_s)))
     }
@@ -156,9 +159,10 @@ mod tests {
 
     #[test]
     fn bursts_get_a_list_and_chance_does_not() {
-        let has_bursts = |ticks: Vec<f64>, round| Replay::of(ticks, Grid::fine(0, 30_000, 30), false).bursts(round).is_some();
+        let has_bursts =
+            |ticks: Vec<f64>, batch_records| Replay::of(ticks, Grid::fine(0, 30_000, 30), false).bursts(batch_records).is_some();
         let each_second = |records: f64| Vec::from_iter((0..3_000).map(|tick| if tick % 100 == 7 { records } else { 0.0 }));
-        assert!(has_bursts(each_second(600.0), 1.0) && has_bursts(each_second(600.0), 100.0));
+        assert!([1.0, 54.0, 300.0].into_iter().all(|batch_records| has_bursts(each_second(600.0), batch_records)));
         assert!(!has_bursts(each_second(600.0), 600.0), "one batch is due at once at any rate");
         let mut random = SplitMix64::new(5);
         for rate in [2, 50, 1_000, 20_000] {

@@ -128,7 +128,7 @@ impl<'a> Table<'a> {
     /// Whether a producer had so many batches waiting in a burst that they would have grown if its client let them.
     fn has_full_batches(&self) -> bool {
         let strands = self.first.sample.producers_at_once.max(1) * self.stream.topics.len() * self.partitions;
-        let most = self.replay.most_at_once().filter(|_| self.replay.bursts(self.round_records()).is_some());
+        let most = self.replay.most_at_once().filter(|_| self.replay.bursts(self.sums.batch_records.mean()).is_some());
         most.is_some_and(|records| records / self.sums.batch_records.mean() / strands as f64 > BATCHES_WAITING)
     }
 
@@ -403,7 +403,7 @@ impl<'a> Table<'a> {
     }
 
     fn write_load(&self, out: &mut Lines) {
-        if let Some((each_s, rates)) = self.replay.bursts(self.round_records()) {
+        if let Some((each_s, rates)) = self.replay.bursts(self.sums.batch_records.mean()) {
             out.line(format!("load.each_s = {each_s}  # it has bursts within a second"));
             return out.list("load.rates", rates.map(rounded));
         }

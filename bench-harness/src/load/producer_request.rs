@@ -27,7 +27,7 @@ impl Producer {
         let run_id = if transaction.is_some_and(|open| open.is_doomed()) { c.plan.aborted_id() } else { c.plan.run_id };
         let id = transaction.map(|open| open.id.as_str());
         produce::head(id, request, version, correlation, p.acks.code(), p.request_timeout_ms as i32, topics);
-        let timestamp_ms = unix_ms();
+        let now_ms = unix_ms();
         for run in batches.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
             let topic = topic_of(&run[0]);
             produce::topic(request, version, &c.topology.topics[topic], c.topology.id(topic), run.len());
@@ -45,7 +45,8 @@ impl Producer {
                     first_sequence: batch.first,
                     intended: &batch.intended,
                     sent_ns: c.now,
-                    timestamp_ms,
+                    // A stock client dates a record when it gets it, however long the record then waits.
+                    timestamp_ms: now_ms - (c.now.saturating_sub(batch.opened_ns) / 1_000_000) as i64,
                     producer: if p.idempotent { (self.id.0, self.id.1, sequence) } else { (-1, -1, -1) },
                     keys: if batch.keys.is_empty() { &c.plan.keys_of[index as usize] } else { &c.plan.keys.bytes },
                     chosen_keys: &batch.keys,

@@ -44,7 +44,7 @@ pub struct Fill<'a> {
     pub intended: &'a Intended,
     /// The current time, for service times.
     pub sent_ns: u64,
-    /// The current time for the records' timestamps, milliseconds since 1970.
+    /// The records' timestamp, milliseconds since 1970.
     pub timestamp_ms: i64,
     /// Producer id, epoch and sequence number of the first record; -1 each for none.
     pub producer: (i64, i16, i32),

@@ -98,9 +98,10 @@ fn why_invalid(result: &CompareResult, names: &[String; 2]) -> String {
     };
     let own =
         Vec::from_iter(result.blocks.iter().filter(|measured| (measured.block.side, measured.block.level) == (block.side, block.level)));
-    let invalid = own.iter().filter(|Measured { verdict, .. }| !verdict.valid).count();
+    let is_alike = |other: &String| other.starts_with(LATE) == reason.starts_with(LATE);
+    let invalid = own.iter().filter(|Measured { verdict, .. }| verdict.reasons.iter().any(is_alike)).count();
     let reason = if reason.starts_with(LATE) { "the load generator was late" } else { reason };
-    format!("{invalid} of {} blocks of {} are invalid, in which {reason}", own.len(), names[block.side as usize])
+    format!("in {invalid} of {} blocks of {}, {reason}", own.len(), names[block.side as usize])
 }
 
 fn of_answers(holds: [Holds; 2], [a, b]: &[String; 2]) -> String {
@@ -126,16 +127,13 @@ fn of_headroom(factors: [Option<f64>; 2], levels: &[Level], names: &[String; 2])
         let (name, held) = (&names[side], factors[side].map(|factor| (factor * 100.0).round() as u32));
         let next = levels.iter().find(|level| Some(level.percent) > held);
         let is_open = next.and_then(|level| level.answers.as_ref()).is_some_and(|answers| answers[side].conclusion.holds != Holds::Missed);
-        let beyond = match next {
-            None if side == 1 || factors[0] != factors[1] => ", the most that was tried",
-            _ if is_open => " or more",
-            _ => "",
-        };
+        let beyond = if next.is_none() && (side == 1 || factors[0] != factors[1]) { ", the most that was tried" } else { "" };
+        let up_to = if is_open { "at least" } else { "up to" };
         match (held, factors[side]) {
             (Some(percent), Some(factor)) if side == 1 && percent != 100 && factors[0].is_some_and(|of_a| of_a != 1.0) => {
-                format!("{name} up to {factor}{beyond}")
+                format!("{name} {up_to} {factor}{beyond}")
             }
-            (Some(percent), _) => format!("{name} holds up to {}{beyond}", times_today(percent)),
+            (Some(percent), _) => format!("{name} holds {up_to} {}{beyond}", times_today(percent)),
             _ => {
                 let load = times_today(next.map_or(100, |level| level.percent));
                 if is_open { format!("{name} is not shown to hold {load}") } else { format!("{name} does not hold {load}") }

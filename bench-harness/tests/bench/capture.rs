@@ -229,7 +229,13 @@ fn many_topics_take_few_requests_and_no_more_than_the_bytes_allowed() {
     let (code, _, said) = cluster.bench("capture --watch 1s --max-bytes 100KiB");
     assert!(code == Some(2) && said.contains("in 200 partitions") && said.contains("use --max-bytes 2MiB"), "{said}");
     let (code, file, said) = cluster.bench("capture --watch 1s --max-bytes 1200KiB");
-    assert!(code == Some(0) && figure(&said, "the brokers read about ") <= 1.2 && said.contains("No records were sampled"), "{said}");
+    assert!(
+        code == Some(0)
+            && said.contains("the brokers read about 1.")
+            && figure(&said, "read about ") <= 1.2
+            && said.contains("No records were sampled"),
+        "{said}"
+    );
     assert_eq!(figure(&file, "Measured: "), 2_000.0, "{file}");
 }
 
