@@ -237,7 +237,8 @@ impl<'a> Table<'a> {
         }
         let is_possible = |in_flight: &str| !is_idempotent || in_flight.parse::<u32>().is_ok_and(|in_flight| in_flight <= 5);
         if given("producers.in_flight").is_none_or(is_possible) {
-            self.write_unseen(out, "producers.in_flight", "5");
+            // Small batches in a burst do not wait for each other: without idempotence librdkafka has no such limit to speak of.
+            self.write_unseen(out, "producers.in_flight", if !is_idempotent && self.has_full_batches() { "1000" } else { "5" });
         }
     }
 
