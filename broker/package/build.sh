@@ -57,7 +57,7 @@ put 644 "$here/coreline.rules" usr/lib/udev/rules.d/60-coreline.rules
 put 644 "$here/copyright" usr/share/doc/coreline/copyright
 # The pages keep their paths, so that the links between them work.
 for page in README.md LICENSE bench-harness/{,*/}*.md {broker,broker/examples,broker/tests/clients,storage,tuning,wire}/README.md broker/docs/*/*.{md,png} \
-	storage/FORMAT.md broker/package/helm/values.yaml bench-harness/{baseline,schema}/*.json bench-harness/baseline/*.svg broker/examples/*/*.py; do
+	storage/FORMAT.md broker/package/helm/values.yaml bench-harness/{baseline,schema}/*.json bench-harness/{*.png,baseline/*.svg} broker/examples/*/*.py; do
 	put 644 "$page" "usr/share/doc/coreline/$page"
 done
 if command -v rustc >/dev/null; then
