@@ -39,6 +39,7 @@ fn wait_for_records(cluster: &mut Cluster, topic: &str) {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `an_empty_node_replaces_the_lost_one`"]
 fn after_a_stop_of_all_nodes_the_empty_one_replaces_the_lost_one_whatever_address_it_has() {
     let mut cluster = Cluster::start(CORELINE, 3);
     fill(&mut cluster, "single", &[2]);
@@ -119,11 +120,13 @@ fn the_only_copy_returns_although_the_majority_needs_its_successor() {
 }
 
 #[test]
+#[ignore = "long: a further round of the return of the only copy"]
 fn the_only_copy_returns_although_its_successor_is_the_controller() {
     returns_while_the_third_node_is_gone(true);
 }
 
 #[test]
+#[ignore = "long: a further round of the return of the only copy"]
 fn one_of_two_replicas_returns_and_leads_although_the_other_has_led_last_and_is_gone() {
     let mut cluster = Cluster::start(CORELINE, 3);
     let [intact, lost] = [(); 2].map(|()| {

@@ -79,6 +79,8 @@ pub(crate) fn bytes(cluster: &Cluster, line: &str) -> u64 {
 
 #[test]
 fn transactions_are_whole_with_their_offsets_while_they_run() {
+    // A backup gives up if its pause of commits runs out, which it does beside other clusters.
+    let _turn = coreline_testkit::turn::alone();
     let mut cluster = Cluster::empty(CORELINE);
     cluster.arguments = vec!["--set".into(), "transaction.state.log.num.partitions=3".into()];
     cluster.found(3);

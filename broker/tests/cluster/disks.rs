@@ -137,6 +137,7 @@ impl Drop for Frozen {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_leader_whose_disk_hangs`"]
 fn a_node_whose_disk_hangs_leaves_and_returns() {
     needs!("mount", "umount", "mkfs.ext4", "fsfreeze");
     on_own_thread(|| {

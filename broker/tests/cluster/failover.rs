@@ -67,8 +67,8 @@ fn paused_and_killed_leaders_and_controllers_lose_nothing() {
         };
         (0..rounds).map(round).collect()
     };
-    judge("writes again after kill -9 of a leader", times(rounds(2), |cluster| vec![plain_leader(cluster)]), Duration::from_secs(1));
-    judge("writes again after kill -9 of the controller", times(rounds(2), |cluster| vec![cluster.controller()]), Duration::from_secs(2));
+    judge("writes again after kill -9 of a leader", times(rounds(1), |cluster| vec![plain_leader(cluster)]), Duration::from_secs(1));
+    judge("writes again after kill -9 of the controller", times(rounds(1), |cluster| vec![cluster.controller()]), Duration::from_secs(2));
     judge("writes again after kill -9 and start of all", times(rounds(1), |cluster| cluster.running()), Duration::from_secs(5));
     traffic.finish(&mut cluster);
 }

@@ -41,6 +41,7 @@ fn lead_all(cluster: &mut Cluster, node: usize) {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_new_node_gets_its_share`, and a single node grows in a real run"]
 fn three_nodes_found_a_cluster_a_fourth_joins_and_a_wiped_one_is_refilled() {
     let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);

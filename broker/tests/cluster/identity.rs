@@ -61,6 +61,7 @@ fn no_directory_begins_a_second_history() {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_restored_voter_gets_no_vote`"]
 fn restored_damaged_and_replaced_directories_do_not_vote_as_they_did() {
     let mut cluster = with_records();
     let (dir, copy) = (cluster.data_dir(2), cluster.data_dir(2).with_extension("copy"));
@@ -150,6 +151,7 @@ fn restore_snapshot(cluster: &Cluster, node: usize) {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_snapshot_takes_no_records_before`"]
 fn a_snapshot_and_a_node_that_was_away_wait_for_the_node_that_knows_more() {
     let mut cluster = with_records();
     take_snapshot(&cluster, 0);

@@ -8,6 +8,7 @@ use crate::times::rounds;
 use coreline_testkit::traffic::Traffic;
 
 #[test]
+#[ignore = "long: further rounds of the failovers of `smoke`"]
 fn nodes_that_are_killed_and_return_in_the_other_mode_lose_nothing() {
     let mut cluster = Cluster::start(CORELINE, 3);
     let mut traffic = Traffic::start(&mut cluster);

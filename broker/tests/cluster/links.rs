@@ -14,6 +14,7 @@ use crate::times::{judge, rounds};
 use coreline_testkit::traffic::Traffic;
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_cluster_keeps_its_promises`"]
 fn a_leader_that_is_deaf_mute_or_cut_off_loses_nothing() {
     needs!("ip", "nft", "nsenter", "unshare");
     on_own_thread(trial);

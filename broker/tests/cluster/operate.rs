@@ -42,7 +42,11 @@ fn wait_for_problem(cluster: &mut Cluster, part: &str) {
 
 /// A cluster in which the node with index `n` has the id `n + 1`.
 pub(crate) fn numbered(count: usize) -> Cluster {
-    let mut cluster = Cluster::empty(CORELINE);
+    found_numbered(Cluster::empty(CORELINE), count)
+}
+
+/// The same from a cluster without nodes.
+pub(crate) fn found_numbered(mut cluster: Cluster, count: usize) -> Cluster {
     let all: Vec<usize> = (0..count).map(|_| cluster.add()).collect();
     for node in &all {
         cluster.set_join(*node, &all);

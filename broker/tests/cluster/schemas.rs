@@ -312,6 +312,7 @@ fn without_a_quorum_a_miss_is_no_answer_and_a_recovery_leaves_out_ids() {
 const WIDENING: [&str; 4] = ["int", "long", "float", "double"];
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_schema_id_keeps_its_meaning`"]
 fn sixteen_writers_under_kills_get_one_meaning_for_each_id() {
     let _turn = turn::shared();
     let mut cluster = Cluster::start(CORELINE, 3);

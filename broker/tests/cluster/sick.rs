@@ -55,6 +55,7 @@ fn has(text: Result<String, String>, words: &str) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_node_with_a_stuck_shard_withdraws`"]
 fn a_node_with_a_stuck_shard_hangs_up_gives_way_and_returns() {
     if kafka::is_target() || std::thread::available_parallelism().is_ok_and(|cores| cores.get() < 2) {
         return skipped("it needs a Coreline node with two shards");

@@ -51,6 +51,7 @@ pub(crate) fn wait_for_problem(cluster: &mut Cluster, node: usize, part: &str) {
 }
 
 #[test]
+#[ignore = "long: further rounds of a node that returns without its disk"]
 fn machines_that_are_replaced_in_turn_by_the_probe_lose_nothing() {
     let mut cluster = Cluster::start(CORELINE, 3);
     let records: String = (0..2_000).map(|number| format!("{number:01000}\n")).collect();

@@ -32,6 +32,7 @@ impl Drop for Kcat {
 }
 
 #[test]
+#[ignore = "long: a further client in a rolling restart"]
 fn kcat_loses_and_repeats_nothing_in_restarts_and_kills() {
     needs!("kcat");
     let mut cluster = Cluster::start(CORELINE, 3);

@@ -112,6 +112,7 @@ fn transactions_are_read_as_they_have_ended(trial: &mut Trial) {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_new_replica_copies_only_the_local_part`"]
 fn a_new_replica_copies_only_the_local_part_and_knows_the_producers() {
     let mut trial = Trial::start(Store::directory, 3);
     for topic in ["t", "remote"] {

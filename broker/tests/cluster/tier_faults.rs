@@ -93,6 +93,7 @@ fn a_damaged_or_wrong_directory_gives_errors_that_clients_retry() {
 }
 
 #[test]
+#[ignore = "long: the run with a directory has the same steps"]
 fn a_damaged_wrong_or_hanging_bucket_gives_errors_that_clients_retry() {
     needs!("weed", "curl");
     let mut trial = Trial::start(Store::bucket, 1);

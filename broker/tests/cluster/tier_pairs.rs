@@ -75,6 +75,7 @@ fn move_to_disk(trial: &mut Trial, dir: &Path) {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `a_tier_outlives_its_replicas`"]
 fn a_tier_outlives_a_rolling_restart_and_a_replica_that_comes_back_empty() {
     let mut trial = Trial::start(Store::directory, 3);
     trial.create("t", "-r 3");

@@ -131,7 +131,7 @@ struct Trial {
 
 impl Trial {
     fn start() -> Trial {
-        let mut cluster = Cluster::empty(CORELINE);
+        let mut cluster = Cluster::with_real_timeouts(CORELINE);
         cluster.arguments = vec!["--set".to_owned(), format!("transaction.state.log.num.partitions={STATE_PARTITIONS}")];
         cluster.found(3);
         let mut ids: Vec<i32> = (0..3).map(|node| cluster.id(node)).collect();
@@ -279,6 +279,7 @@ impl Drop for SetOnDrop<'_> {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, `transactions_are_whole`, and stock clients copy exactly once on three nodes"]
 fn transactions_are_all_or_nothing_whoever_is_killed_in_any_phase() {
     let (mut trial, wanted) = (Trial::start(), rounds(3));
     let (mut round, began) = (0, Instant::now());

@@ -8,17 +8,18 @@ use coreline_testkit::transactor::Transactor;
 use coreline_testkit::{machine, needs, probe};
 use nix::sys::signal::Signal;
 
+use crate::CORELINE;
 use crate::backup::{attempt, files, produce, records, run, single};
 use crate::catch_up::catch_up;
-use crate::operate::numbered;
+use crate::operate::found_numbered;
 use crate::page::{steps, wait_for_finding, wait_until_gone};
 
 /// The index of the page's node 3.
 const NODE: usize = 2;
 
 /// Three nodes, and 100 records in the one partition of `orders`, which has these replicas.
-fn with_orders(replicas: &str) -> Cluster {
-    let mut cluster = numbered(3);
+fn with_orders(empty: Cluster, replicas: &str) -> Cluster {
+    let mut cluster = found_numbered(empty, 3);
     run(&cluster, &format!("topic create orders -r {}", replicas.split(',').count()));
     catch_up(&cluster);
     run(&cluster, &format!("cluster move orders --to {replicas} --wait"));
@@ -37,7 +38,7 @@ fn start_node(cluster: &mut Cluster, more: &[&str]) {
 
 #[test]
 fn a_node_that_is_down_paused_or_without_its_disk_returns() {
-    let mut cluster = with_orders("1,3");
+    let mut cluster = with_orders(Cluster::with_real_timeouts(CORELINE), "1,3");
     run(&cluster, "topic alter orders --set min.insync.replicas=2");
     cluster.kill(&[NODE]);
     wait_for_finding(&mut cluster, "is down", "a-node-is-down");
@@ -79,7 +80,7 @@ fn a_node_that_is_down_paused_or_without_its_disk_returns() {
 
 #[test]
 fn an_only_copy_is_repaired_given_up_and_then_replicated() {
-    let mut cluster = with_orders("3");
+    let mut cluster = with_orders(Cluster::empty(CORELINE), "3");
     let dir = cluster.data_dir(NODE);
     cluster.stop(NODE);
     let segment = &files(&dir.join("topics"), ".log")[0];
@@ -111,7 +112,7 @@ fn an_only_copy_is_repaired_given_up_and_then_replicated() {
 #[test]
 #[ignore = "long: it starts a fourth node and waits for elections"]
 fn a_quorum_returns_a_drain_ends_and_a_dead_node_is_removed() {
-    let mut cluster = with_orders("1,2,3");
+    let mut cluster = with_orders(Cluster::empty(CORELINE), "1,2,3");
     run(&cluster, "cluster drain 3");
     wait_for_finding(&mut cluster, "node 3 is drained", "unfinished-maintenance");
     assert!(steps("unfinished-maintenance", 1).run(&cluster).contains("drained"));
@@ -185,7 +186,7 @@ fn stuck_clients_go_on_and_an_administrator_gets_back_in() {
 fn a_node_whose_clock_is_ahead_is_named_and_uses_the_time_of_the_others() {
     needs!("curl");
     let Some(library) = machine::faketime() else { return };
-    let mut cluster = with_orders("3");
+    let mut cluster = with_orders(Cluster::empty(CORELINE), "3");
     run(&cluster, "topic alter orders --set retention.ms=30m");
     cluster.stop(NODE);
     let faked = [("LD_PRELOAD", library.to_str().unwrap()), ("FAKETIME", "+2h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];

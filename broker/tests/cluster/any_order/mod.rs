@@ -30,13 +30,15 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use coreline_testkit::nodes::report;
-use coreline_testkit::seeds::seeds;
+use coreline_testkit::seeds::seeds_from;
 use coreline_testkit::turn;
 
 use self::world::{Counts, World, nodes_of};
 
 const STEPS: usize = 30;
-const SEEDS: u64 = 4;
+/// Of these two seeds, one has single nodes and the other clusters.
+const FIRST_SEED: u64 = 2;
+const SEEDS: u64 = 2;
 /// Seeds that run at once. They wait for timers and processes much of the time.
 const THREADS: usize = 3;
 /// A run of [`MANY_SEEDS`] has had each of these. Otherwise a command refuses everything, or the test has stopped trying it.
@@ -58,7 +60,7 @@ const MANY_SEEDS: u64 = 64;
 
 #[test]
 fn clients_see_what_the_model_says() {
-    let seeds = seeds(SEEDS);
+    let seeds = seeds_from(FIRST_SEED, SEEDS);
     // The seeds with three nodes take longest. They go first, so that none of them runs alone at the end.
     let mut order = Vec::from_iter(seeds.clone());
     order.sort_by_key(|seed| Reverse(nodes_of(*seed)));

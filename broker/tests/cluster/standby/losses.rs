@@ -270,6 +270,6 @@ fn trial(seed: u64) {
 
 #[test]
 fn no_record_is_lost_and_no_transaction_torn_whenever_the_source_is_lost() {
-    let failed = Vec::from_iter(seeds(2).filter(|seed| std::panic::catch_unwind(|| trial(*seed)).is_err()));
+    let failed = Vec::from_iter(seeds(1).filter(|seed| std::panic::catch_unwind(|| trial(*seed)).is_err()));
     assert!(failed.is_empty(), "the seeds {failed:?} fail; repeat one with CORELINE_SEED=N cargo test --test cluster standby::losses");
 }

@@ -316,6 +316,7 @@ fn a_rejoin_after_a_shrink_keeps_the_earlier_topic_and_sends_none_of_it_unasked(
 }
 
 #[test]
+#[ignore = "long: a rejoin with three nodes"]
 fn a_replica_that_misses_the_rejoin_is_cut_when_it_returns_and_keeps_nothing_twice() {
     let (mut east, west) = (Site::start(3), Site::start(1));
     east.ok("topic create t -p 3");

@@ -74,6 +74,7 @@ fn a_site_whose_rejoin_has_ended_at_any_step_is_promoted_with_whole_transactions
 }
 
 #[test]
+#[ignore = "long: a fallback with three nodes"]
 fn an_opened_fallback_keeps_its_queue_and_outlives_one_of_three_nodes() {
     let (mut east, west) = parted_sites(3);
     east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --from {}", west.address()));
@@ -211,6 +212,7 @@ fn equal_records() -> (Site, Site, Vec<String>) {
 }
 
 #[test]
+#[ignore = "long: further rounds of a loss after a hand-back"]
 fn a_loss_during_a_hand_back_repeats_no_record_whichever_tails_come_first() {
     for (has_records, has_receipts) in [(false, false), (true, false), (true, true)] {
         let (east, west, lost) = equal_records();
