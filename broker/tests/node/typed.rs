@@ -149,7 +149,8 @@ fn lag_patterns_and_kafkas_options() {
 
     // Settings of every kind; without a name of all of them.
     types(
-        "coreline config --alter --entity-type topics --entity-name other --add-config retention.ms=500000,cleanup.policy=[compact,delete]",
+        "coreline config --alter --entity-type topics --entity-name other --add-config retention.ms=500000,cleanup.policy=[compact,delete] \
+         --execute",
     )
     .ok();
     types("coreline config set client-metrics apps interval.ms=60000").ok();
