@@ -23,7 +23,7 @@ fn an_empty_result_claims_only_what_the_search_has_shown() {
     says("q=city&from=offset&at=1", 200, "this part of the topic");
     says("q=absent&cursor=0.1", 200, "No further match");
     node.run(r"produce t -p 1 -f %v{hex}\n", "0000000007e807\n");
-    says("q=absent", 200, "partition=1&amp;offset=0\">Open it");
+    says("q=absent", 200, "partition=1&amp;offset=0&amp;topic-id=");
     says("match=json&q=n%3E2", 200, "Cannot tell");
     search("match=json&q=n%3D2").is(200, "1 record found").is(200, "1 record could not be searched");
 
@@ -62,7 +62,7 @@ fn the_steps_of_a_search_add_up_to_one_claim() {
     last_step("match=regex&q=absent").is(200, NO_MATCH);
     last_step("match=regex&q=first%7C99").is(200, "2 records found").is(200, "list=0.0_0.100");
     // Only the first step meets a record that comes close.
-    last_step("match=regex&q=FIRST").is(200, "No exact match").is(200, "offset=0\">Open it");
+    last_step("match=regex&q=FIRST").is(200, "No exact match").is(200, "offset=0&amp;topic-id=").is(200, "\">Open it");
     visitor.get("/records?topic=t&q=x&cursor=0.1&sofar=1.2").is(400, "damaged");
 }
 

@@ -101,7 +101,7 @@ async function createAndProduce() {
   await sees('at offset 0');
   await page.locator('.open').press('Enter');
   assert.equal(await page.locator('[data-part=Value]').textContent(), `{\n  "id": 9223372036854775807,\n  "note": "</pre>${MARKUP}"\n}`);
-  assert.match(page.url(), /\/record\?topic=orders&partition=\d&offset=0$/);
+  assert.match(page.url(), /\/record\?topic=orders&partition=\d&offset=0&topic-id=[\w-]+$/);
   await look('record');
   await press('link', 'Hex');
   await sees('7b 22 69 64');
