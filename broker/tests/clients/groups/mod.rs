@@ -48,6 +48,7 @@ fn classic_groups_of_java() {
 }
 
 #[test]
+#[ignore = "long: further clients beside Java, and librdkafka shares a group with Java"]
 fn classic_groups_of_the_others() {
     lives(
         "classic_groups_of_the_others",

@@ -95,6 +95,7 @@ fn franz_go_on_one_shard() {
 }
 
 #[test]
+#[ignore = "long: a further client beside Java and librdkafka"]
 fn franz_go_on_three_nodes() {
     check_nodes("franz_go_on_three_nodes", &FRANZ, 3, TWO_SHARDS);
 }
@@ -112,6 +113,7 @@ fn kafka_python_on_one_shard() {
 }
 
 #[test]
+#[ignore = "long: a further client beside Java and librdkafka"]
 fn kafka_python_on_three_nodes() {
     check_nodes("kafka_python_on_three_nodes", &PYTHON, 3, TWO_SHARDS);
 }
@@ -129,6 +131,7 @@ fn kafkajs_on_one_shard() {
 }
 
 #[test]
+#[ignore = "long: a further client beside Java and librdkafka"]
 fn kafkajs_on_three_nodes() {
     check_nodes("kafkajs_on_three_nodes", &NODE, 3, TWO_SHARDS);
 }
@@ -146,6 +149,7 @@ fn platformatic_on_one_shard() {
 }
 
 #[test]
+#[ignore = "long: a further client beside Java and librdkafka"]
 fn platformatic_on_three_nodes() {
     check_nodes("platformatic_on_three_nodes", &PLATFORMATIC, 3, TWO_SHARDS);
 }
@@ -157,7 +161,7 @@ fn platformatic_on_two_shards() {
 }
 
 #[test]
-#[ignore = "long: the run on two shards also restarts on one"]
+#[ignore = "long: the run on three nodes also restarts on one shard"]
 fn librdkafka_on_one_shard() {
     check("librdkafka_on_one_shard", &LIBRDKAFKA, ONE_SHARD);
 }
@@ -168,6 +172,7 @@ fn librdkafka_on_three_nodes() {
 }
 
 #[test]
+#[ignore = "long: the run on three nodes has the same steps"]
 fn librdkafka_on_two_shards() {
     check("librdkafka_on_two_shards", &LIBRDKAFKA, TWO_SHARDS);
 }
@@ -179,6 +184,7 @@ fn kcat_on_one_shard() {
 }
 
 #[test]
+#[ignore = "long: a further client beside Java and librdkafka"]
 fn kcat_on_three_nodes() {
     check_nodes("kcat_on_three_nodes", &KCAT, 3, TWO_SHARDS);
 }

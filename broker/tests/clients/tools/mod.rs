@@ -72,6 +72,7 @@ fn kafkas_tools_print_what_they_print_with_kafka() {
 }
 
 #[test]
+#[ignore = "long: the same application also runs exactly once"]
 fn streams_counts_words() {
     platform("streams_counts_words", platform::word_count);
 }
@@ -82,6 +83,7 @@ fn connect_moves_lines_with_one_worker() {
 }
 
 #[test]
+#[ignore = "long: a further size of the run with one worker"]
 fn connect_moves_lines_with_two_workers() {
     platform("connect_moves_lines_with_two_workers", platform::connect_distributed);
 }

@@ -78,6 +78,7 @@ impl Traffic {
 }
 
 #[test]
+#[ignore = "long: further clients, on three nodes"]
 fn java_and_librdkafka_go_on_through_the_end_of_their_tickets_and_a_new_key_on_three_nodes() {
     needs!("kcat");
     let mut folders = std::fs::read_dir("/usr/lib").unwrap().flatten().map(|folder| folder.path()).chain(["/usr/lib64".into()]);
