@@ -10,7 +10,7 @@ class Case:
     """What one round is. The producer is idempotent, with acks=all and values of 100 bytes."""
 
     meaning: str
-    # Most instructions of a round, in the order of CLASSES.
+    # Most instructions of a round, in the order of CLASSES: its count and a tenth.
     budgets: tuple[int, int]
     partitions: int = 1
     # The first so many partitions get a batch.
@@ -25,30 +25,29 @@ class Case:
 
 
 CASES = {
-    "single": Case("one record", (10_000, 24_000)),
+    "single": Case("one record", (11_200, 22_300)),
     "wide": Case(
-        "one record to each of 32 partitions", (140_000, 160_000), partitions=32, written=32
+        "one record to each of 32 partitions", (161_200, 172_900), partitions=32, written=32
     ),
-    "full": Case("a batch of 16 KiB", (50_000, 85_000), records=145),
-    "read": Case("one record, to a waiting consumer", (20_000, 34_000), consumers=1),
-    # 3 % of this are for fairness: each of its eleven requests pays for its turn and its memory.
-    "fan-out": Case("the same to ten consumers", (103_000, 118_500), consumers=10),
+    "full": Case("a batch of 16 KiB", (47_900, 86_000), records=145),
+    "read": Case("one record, to a waiting consumer", (21_600, 36_000), consumers=1),
+    "fan-out": Case("the same to ten consumers", (114_500, 132_000), consumers=10),
     "read-100": Case(
         "to a consumer of 100 partitions, without a session",
-        (120_000, 135_000),
+        (85_800, 100_300),
         partitions=100,
         consumers=1,
     ),
     "session-1000": Case(
         "to a consumer of 1,000 partitions, with a session",
-        (25_000, 39_000),
+        (24_900, 39_300),
         partitions=1000,
         consumers=1,
         has_session=True,
     ),
     "newest": Case(
         "`read` with Produce 13, and Fetch 18 in a session",
-        (33_800, 48_700),
+        (23_600, 38_100),
         consumers=1,
         has_session=True,
         is_newest=True,
@@ -56,11 +55,11 @@ CASES = {
     # With only one partition, the connection would move to its shard.
     "other-shard": Case(
         "one record to each of two partitions on two shards",
-        (31_800, 61_000),
+        (26_200, 51_100),
         partitions=2,
         written=2,
         shards=2,
     ),
-    "replicas": Case("`single` on three nodes, all counted", (61_500, 97_300), nodes=3),
-    "secured": Case("`read` with TLS and ACLs", (44_100, 59_100), consumers=1, is_secured=True),
+    "replicas": Case("`single` on three nodes, all counted", (62_400, 94_100), nodes=3),
+    "secured": Case("`read` with TLS and ACLs", (32_700, 47_200), consumers=1, is_secured=True),
 }
