@@ -23,9 +23,13 @@ pub fn has(program: &str) -> bool {
     found
 }
 
-/// Reports a tool that `.ci/run` would have installed. With `CI=true` that is a failure.
+pub(crate) fn is_ci() -> bool {
+    std::env::var("CI").as_deref() == Ok("true")
+}
+
+/// Reports a tool that `.ci/system` would have installed. With `CI=true` that is a failure.
 pub fn missing(tool: &str, why: &str) {
-    assert!(std::env::var("CI").as_deref() != Ok("true"), "CI=true, and the test needs {tool}: {why}");
+    assert!(!is_ci(), "CI=true, and the test needs {tool}: {why}");
     skipped(&format!("needs {tool}: {why}"));
 }
 

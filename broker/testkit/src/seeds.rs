@@ -12,7 +12,12 @@ pub fn seeds(count: u64) -> Range<u64> {
     seeds_from(0, count)
 }
 
-/// The same for a test whose seeds begin at `first`.
+/// The size of a costly search: `full` with `CI=true`, and otherwise a fifth, so that the README's test command stays quick.
+pub fn effort(full: u64) -> u64 {
+    if crate::machine::is_ci() { full } else { full.div_ceil(5) }
+}
+
+/// The same as [`seeds`] for a test whose seeds begin at `first`.
 pub fn seeds_from(first: u64, count: u64) -> Range<u64> {
     match number("CORELINE_SEED") {
         Some(seed) => seed..seed + 1,

@@ -18,6 +18,7 @@ mod world;
 #[global_allocator]
 static ALLOCATOR: coreline_dataplane::sys::Allocator = coreline_dataplane::sys::Allocator;
 
+use coreline_testkit::seeds::effort;
 use seeds::{explore, outcome};
 use world::Plan;
 
@@ -29,7 +30,7 @@ fn nothing_acknowledged_is_lost() {
 #[test]
 fn one_seed_twice_gives_the_same_run() {
     let run = |seed| outcome(world::run, seed, Plan::default()).unwrap();
-    (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
+    (0..effort(2)).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
     assert_ne!(run(0).trace, run(1).trace);
 }
 
@@ -72,5 +73,5 @@ fn partitions_move_between_shards_and_no_log_has_two_owners() {
 #[test]
 fn one_seed_twice_gives_the_same_cluster() {
     let run = |seed| outcome(cluster::run, seed, Plan::default()).unwrap();
-    (0..2).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
+    (0..effort(2)).for_each(|seed| assert_eq!(run(seed), run(seed), "seed {seed}"));
 }

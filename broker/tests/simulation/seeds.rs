@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use coreline_dataplane::runtime::simulation;
 use coreline_dataplane::time;
-use coreline_testkit::seeds::number;
+use coreline_testkit::seeds::{effort, number};
 use tracing_subscriber::fmt::format::Writer;
 
 use crate::world::{Plan, Ran};
@@ -60,10 +60,10 @@ impl Summary {
     }
 }
 
-/// Runs the seeds of the test `test`, `default` of them unless the environment says otherwise, and goes on after one that fails.
+/// Runs the seeds of the test `test`, `default` of them in CI, and goes on after one that fails.
 /// `coverage` has what must be counted at least once in so many seeds.
 pub(crate) fn explore(test: &str, run: fn(u64, Plan) -> Ran, default: u64, coverage: &[(&str, u64)]) {
-    let (seeds, began) = (seeds(default), Instant::now());
+    let (seeds, began) = (seeds(effort(default)), Instant::now());
     let (next, summary) = (AtomicU64::new(seeds.start), Mutex::new(Summary::default()));
     let run_some = || {
         while let seed = next.fetch_add(1, Ordering::Relaxed)

@@ -2,11 +2,9 @@
 //!
 //! `CORELINE_SEED` is the first seed, and `EXPLORE_IMAGES` the number of images. `.ci/long explorer` makes the long runs.
 
-use crate::explorer::{BULK_SEEDS, Effort, Explored, FOLLOWER_SEEDS, explore, run};
+use coreline_testkit::seeds::{effort, number};
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|n| n.parse().ok())
-}
+use crate::explorer::{BULK_SEEDS, Effort, Explored, FOLLOWER_SEEDS, explore, run};
 
 fn go(first: u64, images: u64, effort: Effort, test: &str) -> Explored {
     let (total, took, failure) = run(first, images, effort);
@@ -25,7 +23,7 @@ fn quick() {
     match number("CORELINE_SEED") {
         Some(seed) => drop(go(seed, 2000, Effort::QUICK, "quick")),
         None => {
-            let images = number("EXPLORE_IMAGES").unwrap_or(2000);
+            let images = number("EXPLORE_IMAGES").unwrap_or(effort(2000));
             let total = go(0, images, Effort::QUICK, "quick");
             assert!(
                 images < 2000 || (total.kills > 100 && total.second_crashes > 500 && total.exhaustive_points > 50),
@@ -41,7 +39,7 @@ fn quick() {
 
 #[test]
 fn followers() {
-    let images = number("EXPLORE_IMAGES").unwrap_or(1500);
+    let images = number("EXPLORE_IMAGES").unwrap_or(effort(1500));
     let total = go(number("CORELINE_SEED").unwrap_or(FOLLOWER_SEEDS), images, Effort::QUICK, "followers");
     let all = [total.truncations, total.resets, total.during_cuts, total.compactions, total.kills];
     assert!(images < 1500 || all.iter().all(|n| *n > 20), "not everything was reached: {total:?}");
@@ -49,7 +47,7 @@ fn followers() {
 
 #[test]
 fn bulk() {
-    let images = number("EXPLORE_IMAGES").unwrap_or(700);
+    let images = number("EXPLORE_IMAGES").unwrap_or(effort(700));
     for first in number("CORELINE_SEED").map_or(vec![BULK_SEEDS, FOLLOWER_SEEDS + BULK_SEEDS], |seed| vec![seed]) {
         let total = go(first, images, Effort::QUICK, "bulk");
         assert!(images < 700 || total.placed_bytes > 1 << 20 && total.kills > 20, "not everything was reached: {total:?}");

@@ -68,14 +68,27 @@ const AGELESS: [&str; 12] = [
 ];
 
 #[test]
-fn data_that_a_release_wrote_is_read_whole() {
+fn data_that_a_release_wrote_on_one_node_is_read_whole() {
+    assert!(read_archives(false) >= 6, "the releases have left so many");
+}
+
+#[test]
+fn data_that_a_release_wrote_in_a_cluster_is_read_whole() {
+    assert!(read_archives(true) >= 2, "the releases have left so many");
+}
+
+/// Opens the archives of clusters, or the others. Returns their number.
+fn read_archives(of_clusters: bool) -> usize {
     let mut seen = 0;
     for release in surface::releases() {
         for archive in std::fs::read_dir(&release).unwrap().map(|entry| entry.unwrap().path()) {
             let Some(name) = archive.to_str().and_then(|path| path.strip_suffix(".tar.zst")) else { continue };
-            seen += 1;
             let data = dir();
             state::unpack(&archive, data.path());
+            if data.path().join("node-1").exists() != of_clusters {
+                continue;
+            }
+            seen += 1;
             let expected = std::path::PathBuf::from(format!("{name}.state.zst"));
             let memory = nodes::lay_out_memory(data.path());
             let memory_dir = format!("journal.memory.dir={}", memory.path().display());
@@ -105,7 +118,7 @@ fn data_that_a_release_wrote_is_read_whole() {
             }
         }
     }
-    assert!(seen >= 8, "the releases have left eight archives");
+    seen
 }
 
 #[test]

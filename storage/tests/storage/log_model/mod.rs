@@ -521,7 +521,7 @@ fn followers_are_cut_and_crash() {
 }
 
 fn run_seeds(first: u64, count: u64) {
-    let seeds = coreline_testkit::seeds::seeds_from(first, count);
+    let seeds = coreline_testkit::seeds::seeds_from(first, coreline_testkit::seeds::effort(count));
     let many = seeds.end - seeds.start > 50;
     let mut total = Reached::default();
     for seed in seeds {
