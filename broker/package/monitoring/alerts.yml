@@ -23,12 +23,12 @@ groups:
           description: "Run `coreline cluster health`."
           runbook: "docs/operate/troubleshooting.md#troubleshooting"
       - alert: CorelineStandbyBehind
-        expr: max by (job) (coreline_standby_age_seconds) > 60 or max by (job) (coreline_standby_stuck) == 1
-        for: 1m
+        expr: max by (job) (coreline_standby_stuck) == 1
+        for: 15s
         labels: { severity: critical }
         annotations:
-          summary: "The standby is more than a minute behind, or its copy is held up."
-          description: "Run `coreline standby status` on the standby."
+          summary: "A takeover would lose more than standby.age.max.ms, or the copy is held up."
+          description: "Run `coreline standby status` on either site."
           runbook: "docs/operate/troubleshooting.md#a-standby-is-held-up"
       - alert: CorelinePartitionsOffline
         expr: max by (job) (coreline_leaderless_partitions) > 0

@@ -99,7 +99,10 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
                     ImportRecord::Exchange(old, successor) => add("shrink-topic", &name(old), format!("id {old} becomes {successor}")),
                     ImportRecord::OwnProducersFrom(first) => add("move-producer-ids", first, String::new()),
                     ImportRecord::Cut(id, cuts) => add("cut-topic", &name(id), format!("{} partitions", cuts.len())),
-                    ImportRecord::Close(..) | ImportRecord::Run(_) | ImportRecord::Reborn(..) => {}
+                    ImportRecord::Site(site) if site.origin != image.imports.site.origin => {
+                        add("promote-site", &image.cluster_id, format!("promotion {}", site.promotions()));
+                    }
+                    ImportRecord::Site(_) | ImportRecord::Close(..) | ImportRecord::Run(_) | ImportRecord::Reborn(..) => {}
                     ImportRecord::Locked(_) | ImportRecord::Settle(..) | ImportRecord::Fork(..) => {}
                 }
             }

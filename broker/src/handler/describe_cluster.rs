@@ -129,7 +129,8 @@ pub(crate) async fn hide_topics(gate: &Gate<'_>, facts: &mut Facts) {
         names.chain(facts.compacted_tiers.iter().chain(facts.crowded.iter().map(|(_, (topic, _))| topic)).map(String::as_str)),
     )
     .await;
-    facts.hides_holds = !facts.closed.is_empty() && (!facts.hidden.is_empty() || !gate.sees(ResourceType::Topic, "*"));
+    facts.hides_holds =
+        (!facts.closed.is_empty() || !facts.standbys.is_empty()) && (!facts.hidden.is_empty() || !gate.sees(ResourceType::Topic, "*"));
     facts.hide_queues(|queue| gate.sees(ResourceType::Group, &queue.group) && gate.sees(ResourceType::Topic, &queue.topic));
 }
 

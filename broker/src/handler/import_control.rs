@@ -12,6 +12,7 @@ use coreline_health::health::ANY_RUN;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};
+use coreline_wire::message::site::Watch;
 use coreline_wire::message::standby::{Claim, Request as Standby};
 
 use super::admin::{submit, wrong_answer};
@@ -38,11 +39,18 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         Control::Standby(Standby::SetCredentials(all)) => standby::set_credentials(shard, ctx, all).await,
         Control::Standby(Standby::Keep { partition, kind }) => standby::keep(shard, ctx, partition, kind, batches).await,
         Control::Standby(Standby::ForkOf(partition)) => return standby::fork_of(shard, partition),
-        Control::Standby(Standby::Take { claim: Claim::Lock { .. }, source, note }) => {
-            let claim = Claim::Lock { now_ms: coreline_dataplane::time::now_ms() };
-            control_imports(shard, ctx, Control::Standby(Standby::Take { claim, source, note })).await
+        Control::Standby(Standby::Look) => return standby::look(shard),
+        Control::Standby(Standby::Removed(topics)) => return standby::removed(shard, topics),
+        mut control => {
+            if let Control::Standby(
+                Standby::Take { claim: Claim::Lock { now_ms } | Claim::Live { now_ms, .. }, .. }
+                | Standby::Report { watch: Watch { at_ms: now_ms, .. }, .. },
+            ) = &mut control
+            {
+                *now_ms = coreline_dataplane::time::now_ms();
+            }
+            control_imports(shard, ctx, control).await
         }
-        control => control_imports(shard, ctx, control).await,
     })
 }
 

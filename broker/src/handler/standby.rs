@@ -1,4 +1,4 @@
-//! The requests for a standby that a broker answers by itself: credentials, forks, files for `lost/tails/`, and the pause of commits.
+//! The requests for a standby that a broker answers by itself: what the site is, credentials, forks, files for `lost/tails/`, and the pause of commits.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,9 +15,10 @@ use coreline_metadata::security_users::{Credential, ScramMechanism};
 use coreline_storage::data_dir::tails::Tail;
 use coreline_storage::log::KeepError;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
-use coreline_wire::message::import::{self, Imports};
-use coreline_wire::message::standby::{CredentialsResponse, ForkResponse, Keys, Login, TailKind};
+use coreline_wire::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use coreline_wire::message::import::{self, Imports, Refusal};
+use coreline_wire::message::site::Look;
+use coreline_wire::message::standby::{CredentialsResponse, ForkResponse, Keys, Login, TOPIC, TailKind};
 use coreline_wire::record::Batches;
 use coreline_wire::record::crc32c::crc32c;
 
@@ -70,6 +71,20 @@ pub(super) async fn set_credentials(shard: &Shard, ctx: &RequestContext, all: Ve
     };
     let named = |user: String, error: ApiError| ApiError::new(error.code, format!("user '{user}': {}", error.message.unwrap_or_default()));
     results.into_iter().try_for_each(|(user, result)| result.map_err(|error| named(user, error))).map(|()| Imports::default())
+}
+
+pub(super) fn look(shard: &Shard) -> HandlerResult {
+    let image = shard.image();
+    let own = Vec::from_iter(image.topic_id(TOPIC).filter(|_| image.standby().is_some()));
+    let Imports { mut topics, first_producer_id, .. } = coreline_controller::import::describe(&image, 0, &own);
+    let (now_ms, age_max_ms, site) = (time::now_ms(), shard.config.effective(&image).standby_age_max_ms, image.imports.site.clone());
+    respond(&Ok::<_, Refusal>(Look { now_ms, age_max_ms, site, own: topics.pop(), first_producer_id, digest: image.digest() }))
+}
+
+pub(super) fn removed(shard: &Shard, mut topics: Vec<TopicId>) -> HandlerResult {
+    let image = shard.image();
+    topics.retain(|id| image.was_removed(*id) || image.deleted_topic(*id).is_some());
+    respond(&Ok::<_, Refusal>(topics))
 }
 
 pub(super) fn fork_of(shard: &Shard, id: TopicPartition) -> HandlerResult {

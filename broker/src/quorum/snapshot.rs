@@ -7,7 +7,8 @@
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
 //! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
 //! registry, once it is used. Version 6 adds those of tiered storage, and version 7 the deletions, once they have records of their own.
-//! Version 8 adds the slacks, once there has been one, and version 9 what a standby has. The bytes name their version themselves,
+//! Version 8 adds the slacks, once there has been one, version 9 what a standby has, and version 10 what a live site remembers.
+//! The bytes name their version themselves,
 //! because they also travel between nodes.
 //!
 //! In every version the deleted topics come first, where earlier releases overlook them: rkyv reads from the end.
@@ -54,6 +55,8 @@ const DELETIONS_MAGIC: &[u8; 8] = b"CLQSvrs7";
 const SLACKS_MAGIC: &[u8; 8] = b"CLQSvrs8";
 /// The end of version 9.
 const STANDBY_MAGIC: &[u8; 8] = b"CLQSvrs9";
+/// The end of version 10.
+const SITE_MAGIC: &[u8; 8] = b"CLQSvr10";
 /// The start of a snapshot with the deleted topics. Their length as a u64 follows, then they in postcard, then zeros up to [`ALIGNMENT`].
 const REMOVED_MAGIC: &[u8; 8] = b"CLQSgone";
 /// What rkyv needs of the place of its bytes.
@@ -64,6 +67,7 @@ pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(SITE_MAGIC) => 10,
         Some(STANDBY_MAGIC) => 9,
         Some(SLACKS_MAGIC) => 8,
         Some(DELETIONS_MAGIC) => 7,
@@ -217,12 +221,16 @@ impl SnapshotContent {
         if self.imports.standby != StandbyImage::default() {
             append_part(&mut bytes, &self.imports.standby, STANDBY_MAGIC);
         }
+        if self.imports.site != Default::default() {
+            append_part(&mut bytes, &self.imports.site, SITE_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, site) = take_part(bytes, SITE_MAGIC).map_err(|why| invalid(&format!("its part for a live site: {why}")))?;
         let (bytes, standby) = take_part(bytes, STANDBY_MAGIC).map_err(|why| invalid(&format!("its part for a standby: {why}")))?;
         let (bytes, slacks) = take_part(bytes, SLACKS_MAGIC).map_err(|why| invalid(&format!("its part for slacks: {why}")))?;
         let (bytes, deletions) = take_part(bytes, DELETIONS_MAGIC).map_err(|why| invalid(&format!("its part for deletions: {why}")))?;
@@ -238,7 +246,11 @@ impl SnapshotContent {
         Ok(SnapshotContent {
             cluster,
             security: security.unwrap_or_default(),
-            imports: Arc::new(ImportImage { standby: standby.unwrap_or_default(), ..imports.unwrap_or_default() }),
+            imports: Arc::new(ImportImage {
+                standby: standby.unwrap_or_default(),
+                site: site.unwrap_or_default(),
+                ..imports.unwrap_or_default()
+            }),
             schemas: schemas.unwrap_or_default(),
             tiers: tiers.unwrap_or_default(),
             deletions,

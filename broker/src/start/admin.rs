@@ -164,21 +164,18 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
             topics::append(&mut text, shard, scope, &sees).await;
         }
     };
-    let judging = judged(shard, None, |health| (health.state(), health.copies));
+    let judging = judged(shard, None, |health| (health.state(), [health.copies, health.standbys]));
     let ((), ((found, copies), uses)) = futures_lite::future::zip(named, judging).await;
     coreline_dataplane::metrics::limits::append(&mut text, &uses);
     CLUSTER_HEALTH.append_head(&mut text);
     for state in Health::STATES {
         text += &format!("{}{{state=\"{}\"}} {}\n", CLUSTER_HEALTH.name, state.replace(' ', "_"), u8::from(state == found));
     }
-    for (age, stuck, is_standby) in [(MIGRATION_AGE, MIGRATION_STUCK, false), (STANDBY_AGE, STANDBY_STUCK, true)] {
-        let copies = Some(&copies).filter(|copies| copies.is_standby == is_standby);
+    for ((age, stuck), copies) in [(MIGRATION_AGE, MIGRATION_STUCK), (STANDBY_AGE, STANDBY_STUCK)].into_iter().zip(copies) {
         age.append_head(&mut text);
-        text.extend(copies.and_then(|copies| copies.age_ms).map(|ms| format!("{} {}\n", age.name, ms as f64 / 1000.0)));
+        text.extend(copies.age_ms.map(|ms| format!("{} {}\n", age.name, ms as f64 / 1000.0)));
         stuck.append_head(&mut text);
-        text.extend(
-            copies.iter().flat_map(|copies| &copies.causes).map(|cause| format!("{}{{cause=\"{}\"}} 1\n", stuck.name, cause.label())),
-        );
+        text.extend(copies.causes.iter().map(|cause| format!("{}{{cause=\"{}\"}} 1\n", stuck.name, cause.label())));
     }
     if scope != Scope::Brief && has_names {
         text.extend(clients::metrics(shard, reader).await);

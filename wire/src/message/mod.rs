@@ -14,6 +14,7 @@ pub mod offset_commit;
 pub mod offset_fetch;
 pub mod produce;
 pub mod share;
+pub mod site;
 pub mod standby;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;

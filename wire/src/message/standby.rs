@@ -8,6 +8,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::import::{Refusal, Run};
+use super::site::{Promotion, Watch};
 use crate::ids::{TopicId, TopicPartition};
 
 /// Its note says who copies, and its last record has the newest recovery point.
@@ -100,6 +101,36 @@ pub enum Request {
         /// The time of that deletion.
         now_ms: i64,
     },
+    /// Is answered with a [`Look`](super::site::Look). This and all later variants need [`FEATURE`](super::site::FEATURE).
+    Look,
+    /// Is answered with those of these topics that the site is known to have deleted.
+    Removed(Vec<TopicId>),
+    /// As `Open`, and counts the promotion.
+    Promote {
+        /// The run that has the topics.
+        run: Run,
+        /// What the site remembers of it.
+        promotion: Promotion,
+    },
+    /// Tells a live site about its standby. Any other site ignores it.
+    Report {
+        /// The first producer id of the site that is meant.
+        site: Option<i64>,
+        /// What it remembers.
+        watch: Watch,
+    },
+    /// A live site forgets the standby with this address, or all.
+    Forget(Option<String>),
+}
+
+impl Request {
+    /// Whether it needs [`FEATURE`](super::site::FEATURE).
+    pub fn needs_feature(&self) -> bool {
+        matches!(
+            self,
+            Request::Promote { .. } | Request::Report { .. } | Request::Forget(_) | Request::Take { claim: Claim::Live { .. }, .. }
+        )
+    }
 }
 
 /// The state in which a command expects the cluster that it takes.
@@ -112,6 +143,13 @@ pub enum Claim {
     /// Any state. Open topics are closed with [`Purpose::Handover`](super::import::Purpose::Handover).
     Lock {
         /// The wall clock, which the broker that is asked fills in. Its clients are told to bootstrap again for a while from then on.
+        now_ms: i64,
+    },
+    /// As `Lock`, for a live site that has counted so many promotions. Needs [`FEATURE`](super::site::FEATURE).
+    Live {
+        /// See [`Site::promotions`](super::site::Site::promotions).
+        promotions: u32,
+        /// As for `Lock`.
         now_ms: i64,
     },
 }

@@ -1,12 +1,13 @@
 //! Fetches batches as they are stored, for copies: with markers and aborted records, up to the high watermark, and never decompressed.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::world;
 use bytes::Bytes;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::{BatchError, BatchHeader};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, FetchRequest};
 use uuid::Uuid;
@@ -14,6 +15,7 @@ use uuid::Uuid;
 use super::backoff::Backoff;
 use super::cluster::Lane;
 use super::connection::Sent;
+use super::session::Session;
 use super::{ClientError, Cluster, Partition, To, millis, named, topic_name};
 
 /// Most bytes of one response. A larger batch is returned alone (KIP-74).
@@ -22,6 +24,8 @@ pub const RESPONSE_BYTES: usize = 8 << 20;
 const READ_BYTES: usize = 32 << 20;
 /// Longest wait for records that a leader has and does not return at once. Before 3.8, Kafka cancels a read of tiered storage after it.
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
+/// Most bytes that [`Cluster::first_batches`] takes of a partition, unless it is the first of a response.
+const FIRST_BYTES: i32 = 32 << 10;
 /// The first version of Fetch that names topics by id (KIP-516).
 const BY_ID_VERSION: i16 = 13;
 /// Position of the format's number, which is the same in all formats.
@@ -90,6 +94,7 @@ pub struct Asked {
     wait: Duration,
     bytes: usize,
     positions: Vec<Position>,
+    session: Option<Session>,
 }
 
 /// The response to a fetch, as it came.
@@ -97,6 +102,7 @@ struct Answer<T> {
     chunks: Vec<Chunk>,
     positions: Vec<Position>,
     is_throttled: bool,
+    session: Option<Session>,
     admitted: T,
 }
 
@@ -125,21 +131,51 @@ impl Cluster {
 
     /// Sends a fetch to one broker, which waits up to `wait` for a first byte.
     pub fn ask_batches(&mut self, node: i32, positions: Vec<Position>, bytes: usize, wait: Duration) -> Result<Asked, ClientError> {
+        self.ask_in(None, node, positions, bytes, wait)
+    }
+
+    /// The same in a session, which comes back with the response.
+    pub fn ask_in(
+        &mut self,
+        mut session: Option<Session>,
+        node: i32,
+        positions: Vec<Position>,
+        bytes: usize,
+        wait: Duration,
+    ) -> Result<Asked, ClientError> {
         let node = self.route(&To::Node(node))?;
         let connection = self.connection(node, Lane::Long)?;
         let has_ids = connection.about().api_keys.iter().any(|api| api.api_key == ApiKey::Fetch as i16 && api.max_version >= BY_ID_VERSION);
         let by_id = has_ids && positions.iter().all(|position| !position.topic_id.is_nil());
         let version = if by_id { BY_ID_VERSION } else { connection.version::<FetchRequest>()? };
-        let sent = connection.send_in(version, &request(&positions, bytes, wait, version));
-        Ok(Asked { node, sent: self.after(node, Lane::Long, sent)?, wait, bytes, positions })
+        let request = match &mut session {
+            None => request(&positions, bytes, wait, version),
+            Some(session) => {
+                let (changed, forgotten) = session.changes(&positions);
+                let forget = |run: &[Position]| {
+                    let topic = ForgottenTopic::default().with_partitions(run.iter().map(|position| position.partition.1).collect());
+                    if by_id { topic.with_topic_id(run[0].topic_id) } else { topic.with_topic(topic_name(&run[0].partition.0)) }
+                };
+                let forgotten = forgotten.chunk_by(|a, b| a.partition.0 == b.partition.0).map(forget).collect();
+                let request = request(&changed, bytes, wait, version).with_forgotten_topics_data(forgotten);
+                request.with_session_id(session.id).with_session_epoch(session.epoch)
+            }
+        };
+        let sent = connection.send_in(version, &request);
+        Ok(Asked { node, sent: self.after(node, Lane::Long, sent)?, wait, bytes, positions, session })
     }
 
     /// Waits for the response. `admit` gets its size before it is read, and may wait for memory.
     pub fn take_batches<T>(&mut self, asked: Asked, admit: impl FnOnce(usize) -> T) -> Result<(Vec<Chunk>, T), ClientError> {
+        self.take_in(asked, admit).map(|(chunks, admitted, _)| (chunks, admitted))
+    }
+
+    /// The same, with the session for the next fetch.
+    pub fn take_in<T>(&mut self, asked: Asked, admit: impl FnOnce(usize) -> T) -> Result<(Vec<Chunk>, T, Option<Session>), ClientError> {
         let node = asked.node;
         // A second answer is not admitted, so it is kept small.
         let bytes = asked.bytes.min(RESPONSE_BYTES / 4);
-        let Answer { mut chunks, positions, is_throttled, admitted } = self.receive_chunks(asked, admit)?;
+        let Answer { mut chunks, positions, is_throttled, session, admitted } = self.receive_chunks(asked, admit)?;
         // The first partition that has a batch gets it whatever its size. Those after it may be empty for lack of room.
         let first = chunks.iter_mut().take_while(|chunk| chunk.batches.is_empty() && !is_throttled).find(|chunk| chunk.is_unanswered());
         if let Some(chunk) = first
@@ -148,7 +184,37 @@ impl Cluster {
             *chunk = self.insist(node, position, bytes)?;
             self.pass_gap(node, position, chunk)?;
         }
-        Ok((chunks, admitted))
+        Ok((chunks, admitted, session))
+    }
+
+    /// The headers of the batches at these positions, as far as a few responses of this size have them. A missing one says nothing.
+    pub fn first_batches(
+        &mut self,
+        mut positions: BTreeMap<Partition, i64>,
+        bytes: usize,
+    ) -> Result<BTreeMap<Partition, BatchHeader>, ClientError> {
+        let mut found = BTreeMap::new();
+        loop {
+            let (by_leader, before) = (self.by_leader(&Vec::from_iter(positions.keys().cloned()))?, found.len());
+            let make = |node, version| {
+                let led = Vec::from_iter(by_leader[&node].iter().map(|partition| Position::new(partition.clone(), positions[partition])));
+                let mut request = request(&led, bytes, Duration::ZERO, version);
+                request.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|one| one.partition_max_bytes = FIRST_BYTES);
+                request
+            };
+            for answer in self.call_each(&Vec::from_iter(by_leader.keys().copied()), make) {
+                for (name, data) in answer?.responses.iter().flat_map(|topic| topic.partitions.iter().map(|data| (&topic.topic, data))) {
+                    let partition = (name.to_string(), data.partition_index);
+                    let Some(offset) = positions.get(&partition) else { continue };
+                    let header = BatchHeader::parse(&chunk(partition.clone(), *offset, data.clone()).batches).ok();
+                    found.extend(header.map(|header| (partition, header)));
+                }
+            }
+            positions.retain(|partition, _| !found.contains_key(partition));
+            if found.len() == before {
+                return Ok(found);
+            }
+        }
     }
 
     /// Fetches one partition and gives its leader time, but draws no conclusion from an empty answer: for a check of a copy.
@@ -180,10 +246,10 @@ impl Cluster {
 
     /// Asks for one partition until its leader returns a batch, or [`Cluster::patience`] is over.
     fn insist(&mut self, node: i32, position: &Position, bytes: usize) -> Result<Chunk, ClientError> {
-        let deadline = Instant::now() + self.patience();
+        let deadline = world::now() + self.patience();
         let mut backoff = Backoff::until(deadline);
         loop {
-            let chunk = self.fetch_alone(node, position, bytes, deadline.saturating_duration_since(Instant::now()))?;
+            let chunk = self.fetch_alone(node, position, bytes, deadline.saturating_duration_since(world::now()))?;
             if !chunk.is_unanswered() || !self.pause(&mut backoff)? {
                 return Ok(chunk);
             }
@@ -220,6 +286,10 @@ impl Cluster {
         let size = self.connection(node, Lane::Long)?.announced("Fetch", wait);
         let admitted = admit(self.after(node, Lane::Long, size)?);
         let answer = self.receive::<FetchRequest>(node, Lane::Long, asked.sent, wait)?;
+        let (is_throttled, mut session) = (answer.throttle_time_ms > 0, asked.session);
+        if matches!(ErrorCode::from_code(answer.error_code), ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) {
+            return Ok(Answer { chunks: Vec::new(), positions: asked.positions, is_throttled, session: None, admitted });
+        }
         ClientError::check(answer.error_code, None, || format!("fetching from broker {node}"))?;
         let names: BTreeMap<Uuid, &str> = asked.positions.iter().map(|position| (position.topic_id, &*position.partition.0)).collect();
         let offsets: BTreeMap<&Partition, i64> = asked.positions.iter().map(|position| (&position.partition, position.offset)).collect();
@@ -231,7 +301,8 @@ impl Cluster {
                 chunks.extend(offsets.get(&partition).copied().map(|offset| chunk(partition, offset, data)));
             }
         }
-        Ok(Answer { chunks, positions: asked.positions, is_throttled: answer.throttle_time_ms > 0, admitted })
+        session.iter_mut().for_each(|session| session.complete(answer.session_id, &mut chunks, is_throttled));
+        Ok(Answer { chunks, positions: asked.positions, is_throttled, session, admitted })
     }
 }
 

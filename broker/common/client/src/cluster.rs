@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, FindCoordinatorRequest};
@@ -14,6 +14,7 @@ use super::connection::{Connection, Sent};
 use super::many::{Results, in_order, only};
 use super::metadata::Topics;
 use super::{ClientError, Settings, text};
+use crate::world;
 
 /// The receiver of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,6 +91,16 @@ impl Cluster {
     /// A client of the same cluster for another thread. It connects when it is used.
     pub fn sibling(&self) -> Cluster {
         Cluster::unconnected(self.settings.clone(), self.nodes.clone())
+    }
+
+    /// The same, with its own way to end its waits.
+    pub fn sibling_until(&self, stop: super::Stop) -> Cluster {
+        Cluster::unconnected(Settings { stop, ..self.settings.clone() }, self.nodes.clone())
+    }
+
+    /// The addresses at which it was first reached.
+    pub fn address(&self) -> String {
+        self.settings.brokers.join(",")
     }
 
     fn unconnected(settings: Settings, nodes: BTreeMap<i32, String>) -> Cluster {
@@ -169,6 +180,11 @@ impl Cluster {
         Ok(levels.iter().any(|feature| feature.name.as_str() == name && feature.max_version_level > 0))
     }
 
+    /// Connects anew for the next request to any broker, which then tells the features that have come on since.
+    pub fn reconnect(&mut self) {
+        self.connections.remove(&(BOOTSTRAP, Lane::Short));
+    }
+
     /// Sends a request without retries.
     pub fn call<R: Request>(&mut self, to: &To, make: impl FnOnce(i16) -> R) -> Result<R::Response, ClientError> {
         let node = self.route(to)?;
@@ -187,7 +203,7 @@ impl Cluster {
 
     /// Retries an operation on retriable errors, within its time limit.
     pub fn retry<T>(&mut self, run: impl FnMut(&mut Cluster) -> Result<T, ClientError>) -> Result<T, ClientError> {
-        let mut backoff = Backoff::until(Instant::now() + self.settings.timeout);
+        let mut backoff = Backoff::until(world::now() + self.settings.timeout);
         self.retry_within(&mut backoff, run)
     }
 
@@ -212,9 +228,8 @@ impl Cluster {
 
     /// Waits before the next try; false after the deadline.
     pub(super) fn pause(&self, backoff: &mut Backoff) -> Result<bool, ClientError> {
-        let Some(wait) = backoff.wait(Instant::now()) else { return Ok(false) };
-        #[allow(clippy::disallowed_methods)] // A program of one thread, not a shard.
-        std::thread::sleep(wait);
+        let Some(wait) = backoff.wait(world::now()) else { return Ok(false) };
+        world::sleep(wait);
         if self.settings.stop.ends_wait() { Err(ClientError::Interrupted) } else { Ok(true) }
     }
 

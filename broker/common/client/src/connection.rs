@@ -16,6 +16,7 @@ use super::login::log_in;
 use super::stream::{self, Stream};
 use super::versions::{Versions, api_name};
 use super::{CONNECT_WAIT, ClientError, FRAME_BYTES_MAX, Settings, Stop, text};
+use crate::world;
 
 /// The first version of ApiVersions in which a feature's versions may begin at 0 (KIP-1022).
 const API_VERSIONS_VERSION: i16 = 4;
@@ -66,6 +67,9 @@ impl Connection {
         };
         let failed = |error| ClientError::Io { at: at.to_string(), error };
         let wait = settings.timeout.min(CONNECT_WAIT);
+        if let Some(world) = world::simulated() {
+            return Connection::over(Stream::Simulated(world.dial(at, wait).map_err(failed)?), at, settings, wait);
+        }
         let mut connected = Err(io::Error::other("the name does not resolve to an address"));
         for address in at.to_socket_addrs().map_err(failed)? {
             connected = connected.or_else(|_| TcpStream::connect_timeout(&address, wait));
@@ -127,21 +131,21 @@ impl Connection {
     }
 
     fn log_in_if_due(&mut self) -> Result<(), ClientError> {
-        if self.login_due.is_some_and(|due| due <= Instant::now()) { self.log_in() } else { Ok(()) }
+        if self.login_due.is_some_and(|due| due <= world::now()) { self.log_in() } else { Ok(()) }
     }
 
     /// Logs in, for the first time or again. The broker answers earlier requests first; their responses are kept.
     fn log_in(&mut self) -> Result<(), ClientError> {
         let Some((dialogue, wait)) = self.sasl.clone() else { return Ok(()) };
         while self.early.len() < self.waiting.len() {
-            let frame = self.next_frame(Instant::now() + wait, "an earlier request", wait)?;
+            let frame = self.next_frame(world::now() + wait, "an earlier request", wait)?;
             self.early.push_back(frame);
         }
         let kept = (std::mem::take(&mut self.waiting), std::mem::take(&mut self.early));
-        let began = Instant::now();
+        let began = world::now();
         self.login_due = None;
         // Half of a login is of no use: without its stream the connection fails, and is opened again.
-        let again_after = log_in(self, &dialogue, wait).inspect_err(|_| self.stream.close())?;
+        let again_after = log_in(self, &dialogue, wait).inspect_err(|_| self.stream = Stream::Closed)?;
         self.login_due = again_after.and_then(|after| began.checked_add(after));
         (self.waiting, self.early) = kept;
         Ok(())
@@ -228,7 +232,7 @@ impl Connection {
 
     /// Waits for the response to such a request, and returns it with its header.
     pub fn receive_frame(&mut self, wait: Duration) -> Result<Bytes, ClientError> {
-        self.next_frame(Instant::now() + wait, "a request", wait)
+        self.next_frame(world::now() + wait, "a request", wait)
     }
 
     /// Whether received bytes wait in the socket, or arrive within `wait`. It reads none of them.
@@ -244,7 +248,7 @@ impl Connection {
         if let Some(frame) = self.early.front() {
             return Ok(frame.len());
         }
-        self.read_until(4, Instant::now() + wait).map_err(|error| self.unread(error, api, wait))?;
+        self.read_until(4, world::now() + wait, Duration::ZERO).map_err(|error| self.unread(error, api, wait))?;
         let size = (u32::from_be_bytes([self.read[0], self.read[1], self.read[2], self.read[3]]) as usize).min(FRAME_BYTES_MAX);
         // Spares the copies of a growing buffer. Its pages are not touched before their bytes arrive.
         self.read.reserve_exact(size);
@@ -275,7 +279,7 @@ impl Connection {
     }
 
     fn answer_body(&mut self, sent: Sent, api: &str, wait: Duration) -> Result<Bytes, ClientError> {
-        let deadline = Instant::now() + wait;
+        let deadline = world::now() + wait;
         loop {
             let frame = match self.early.pop_front() {
                 Some(frame) => frame,
@@ -291,7 +295,7 @@ impl Connection {
     }
 
     fn next_frame(&mut self, deadline: Instant, api: &str, wait: Duration) -> Result<Bytes, ClientError> {
-        self.read_frame(deadline, api).map_err(|error| self.unread(error, api, wait))
+        self.read_frame(deadline, api, wait).map_err(|error| self.unread(error, api, wait))
     }
 
     fn unread(&self, error: io::Error, api: &str, wait: Duration) -> ClientError {
@@ -313,8 +317,8 @@ impl Connection {
     }
 
     /// Reads one frame; returns it without its size.
-    fn read_frame(&mut self, deadline: Instant, api: &str) -> io::Result<Bytes> {
-        self.read_until(4, deadline)?;
+    fn read_frame(&mut self, deadline: Instant, api: &str, wait: Duration) -> io::Result<Bytes> {
+        self.read_until(4, deadline, Duration::ZERO)?;
         let size = i32::from_be_bytes([self.read[0], self.read[1], self.read[2], self.read[3]]);
         let size = usize::try_from(size).ok().filter(|size| *size <= FRAME_BYTES_MAX).ok_or_else(|| {
             io::Error::new(ErrorKind::InvalidInput, "the response is not from a Kafka listener; if it has TLS, add --tls")
@@ -322,23 +326,28 @@ impl Connection {
         if self.room.as_ref().is_some_and(|room| !room.admit(cost_of_response(api, size))) {
             return Err(io::Error::new(ErrorKind::InvalidInput, NO_ROOM));
         }
-        self.read_until(4 + size, deadline)?;
+        // A thin link may need longer for a large response than any limit, and asking again would not be faster.
+        self.read_until(4 + size, deadline, wait)?;
         let rest = self.read.split_off(4 + size);
         let frame = std::mem::replace(&mut self.read, rest);
         Ok(Bytes::from(frame).slice(4..))
     }
 
     /// Reads until `len` bytes are buffered. Memory grows with the received bytes, not with the announced size.
-    fn read_until(&mut self, len: usize, deadline: Instant) -> io::Result<()> {
+    /// Whatever arrives extends the deadline to `grace` from then.
+    fn read_until(&mut self, len: usize, mut deadline: Instant, grace: Duration) -> io::Result<()> {
         let mut chunk = [0; 64 << 10];
         while self.read.len() < len {
-            let left = self.stop.deadline(deadline).saturating_duration_since(Instant::now());
+            let left = self.stop.deadline(deadline).saturating_duration_since(world::now());
             if left.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }
             match self.stream.read(&mut chunk, left.min(self.stop.look_up())) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(n) => self.read.extend_from_slice(&chunk[..n]),
+                Ok(n) => {
+                    self.read.extend_from_slice(&chunk[..n]);
+                    deadline = deadline.max(world::now() + grace);
+                }
                 Err(e) if matches!(e.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {
                     if self.stop.ends_wait() {
                         return Err(ErrorKind::Interrupted.into());

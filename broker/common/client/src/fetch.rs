@@ -1,8 +1,9 @@
 //! `Fetcher`: reads partitions from all their leaders in parallel, passes on each record, and tracks the position in each partition.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::world;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::{
     FetchRequest, FetchResponse,
@@ -121,7 +122,7 @@ impl Fetcher {
         }
         self.turn = (self.turn + 1) % partitions.len();
         let turn = self.turn;
-        let patience = Instant::now() + cluster.timeout();
+        let patience = world::now() + cluster.timeout();
         let mut backoff = self.outage.take().unwrap_or_else(|| Backoff::until(patience));
         let by_node = cluster.retry_within(&mut backoff, |cluster| cluster.by_leader(&partitions))?;
         let wait = match (by_node.len(), std::mem::take(&mut self.is_flowing)) {

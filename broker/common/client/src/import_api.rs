@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};
+use coreline_wire::message::site::{FEATURE, Look, Watch};
 use coreline_wire::message::standby::{CredentialsResponse, Fork, ForkResponse, Keys, Login, Request as Standby, TailKind};
-use coreline_wire::{ApiKey, TopicPartition};
+use coreline_wire::{ApiKey, TopicId, TopicPartition};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
 use serde::de::DeserializeOwned;
@@ -36,6 +37,35 @@ impl Cluster {
     pub fn credentials(&mut self, known: Option<u32>) -> Result<Option<Vec<(Login, Keys)>>, ClientError> {
         let body = import::encode(&Control::Standby(Standby::Credentials { known }));
         self.ask(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]), |answer| answer.read::<CredentialsResponse>()?.map_err(refused))
+    }
+
+    /// What a site is, and digests of what it has. `None` unless it is a Coreline with the feature for that.
+    pub fn look(&mut self) -> Result<Option<Look>, ClientError> {
+        self.ask_site(Standby::Look)
+    }
+
+    /// Those of these topics that the site is known to have deleted. `None` as above.
+    pub fn removed(&mut self, topics: Vec<TopicId>) -> Result<Option<Vec<TopicId>>, ClientError> {
+        self.ask_site(Standby::Removed(topics))
+    }
+
+    /// Tells a live site about its standby, without retries. A site that cannot remember that is not told.
+    pub fn report_standby(&mut self, site: Option<i64>, watch: Watch) -> Result<(), ClientError> {
+        if !self.has_feature(FEATURE)? {
+            return Ok(());
+        }
+        let body = import::encode(&Control::Standby(Standby::Report { site, watch }));
+        self.call(&To::Any, |_| Body::<CONTROL, 1>(vec![body]))?.read::<ControlResponse>()?.map(drop).map_err(refused)
+    }
+
+    fn ask_site<T: DeserializeOwned>(&mut self, request: Standby) -> Result<Option<T>, ClientError> {
+        let body = import::encode(&Control::Standby(request));
+        self.retry(|cluster| match cluster.has_feature(FEATURE)? {
+            true => {
+                cluster.call(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]))?.read::<Result<T, Refusal>>()?.map(Some).map_err(refused)
+            }
+            false => Ok(None),
+        })
     }
 
     /// Where the copy of a partition ended when this cluster was promoted.

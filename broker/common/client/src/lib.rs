@@ -6,6 +6,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `address`, `versions`, `backoff` | decisions without I/O: parsing addresses, choosing versions, retry delays |
+//! | `world` | connections, time and threads, of the host or of a simulation |
 //! | `stop` | interruption by a signal |
 //! | `security`, `stream` | the settings of TLS; a socket with or without it |
 //! | `sasl`, `kerberos`, `dialogue`, `login` | the settings of SASL and of Kerberos; its messages; logging in |
@@ -20,7 +21,7 @@
 //! | `configs` | reading and changing the settings of topics, brokers and groups |
 //! | `partitioner`, `produce`, `round` | assigning records to partitions; the order of batches; sending them to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
-//! | `batches`, `gaps` | fetching batches as they are stored, for copies; telling a gap from a slow leader |
+//! | `batches`, `session`, `gaps` | fetching batches as they are stored, for copies; naming only what has changed; telling a gap from a slow leader |
 //! | `host`, `peek`, `poll` | a client inside a broker: its bound on memory, its small fetches, and those that wait |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |
@@ -67,6 +68,7 @@ mod round;
 pub mod sasl;
 pub mod schemas;
 pub mod security;
+pub mod session;
 pub mod share_groups;
 pub mod share_member;
 mod stop;
@@ -74,6 +76,7 @@ mod stream;
 mod streams_groups;
 pub mod transactions;
 mod versions;
+pub mod world;
 
 use std::time::Duration;
 

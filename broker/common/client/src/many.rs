@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::protocol::Request;
 
+use super::cluster::Lane;
 use super::{ClientError, Cluster, To};
 
 /// One result for each name, in the order of the names.
@@ -42,6 +43,31 @@ impl Cluster {
                 found.extend(some.into_iter().map(str::to_owned).zip(results));
             }
             in_order(groups, Ok(found))
+        })
+    }
+
+    /// Sends a request of its own to the coordinator of each of these distinct groups, all in one round trip. The caller keeps their sum
+    /// small, because no response is read until all are sent.
+    pub fn ask_each_coordinator<R: Request>(
+        &mut self,
+        groups: &[&str],
+        make: impl Fn(&str) -> R,
+        read: impl Fn(&str, R::Response) -> Result<(), ClientError>,
+    ) -> Results<()> {
+        self.retry_each(groups, |cluster, groups| {
+            let (receivers, mut broken) = (cluster.receivers_of_groups(groups), BTreeMap::<i32, ClientError>::new());
+            let mut send = |(group, to): (&&str, Result<To, ClientError>)| {
+                let node = cluster.route(&to?)?;
+                // A new connection would not have the responses to the earlier requests.
+                broken.get(&node).cloned().map_or(Ok(()), Err)?;
+                Ok((node, cluster.send(node, Lane::Short, |_| make(group)).inspect_err(|error| _ = broken.insert(node, error.clone()))?))
+            };
+            let sent: Vec<Result<_, ClientError>> = groups.iter().zip(receivers).map(&mut send).collect();
+            let wait = cluster.settings.answer;
+            let receive = |(group, sent): (&&str, Result<_, ClientError>)| {
+                sent.and_then(|(node, sent)| read(group, cluster.receive::<R>(node, Lane::Short, sent, wait)?))
+            };
+            groups.iter().zip(sent).map(receive).collect()
         })
     }
 

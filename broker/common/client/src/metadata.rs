@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::world;
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic};
@@ -103,6 +104,11 @@ impl Cluster {
     /// Reads metadata and remembers the leaders.
     pub fn metadata(&mut self, which: Topics<'_>) -> Result<Metadata, ClientError> {
         let metadata = read(self.call(&To::Any, |version| request(which, version))?);
+        // A broker that is starting lists nothing, and calls every topic unknown.
+        if metadata.brokers.is_empty() && !self.is_local() {
+            let why = Some("the broker knows no live broker yet");
+            return Err(ClientError::kafka(ErrorCode::LeaderNotAvailable.code(), why, "the cluster's metadata".into()));
+        }
         self.nodes = metadata.brokers.iter().map(|b| (b.id, address::join(&b.host, b.port))).collect();
         self.controller = metadata.controller.filter(|c| self.nodes.contains_key(c));
         for topic in &metadata.topics {
@@ -126,7 +132,7 @@ impl Cluster {
     /// The topics with these names. A missing topic is an error, a topic without leaders is requested again. In a cluster with several
     /// brokers, a missing topic is requested again for a moment, since the metadata of the broker may lag.
     pub fn topics(&mut self, names: &[String], create: bool) -> Result<Vec<Topic>, ClientError> {
-        let mut backoff = Backoff::until(Instant::now() + BEHIND_MAX);
+        let mut backoff = Backoff::until(world::now() + BEHIND_MAX);
         loop {
             match self.topics_now(names, create) {
                 Err(ClientError::NoTopic { .. }) if self.nodes.len() > 1 && self.pause(&mut backoff)? => {}

@@ -122,21 +122,29 @@ impl Cluster {
     /// Deletes committed offsets of a group; returns the error code of each partition.
     pub fn delete_committed(&mut self, group: &str, partitions: &[Partition]) -> Result<BTreeMap<Partition, ErrorCode>, ClientError> {
         let to = To::Coordinator(group.to_string());
-        let one = |p: &Partition| OffsetDeleteRequestPartition::default().with_partition_index(p.1);
-        let topics =
-            by_topic(partitions, one, |name, all| OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(all));
-        let make = |_| OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.clone());
-        self.ask(&to, make, |answer| {
-            ClientError::check(answer.error_code, None, || format!("cannot delete offsets of group '{group}'"))?;
-            let mut codes = BTreeMap::new();
-            for topic in &answer.topics {
-                for p in &topic.partitions {
-                    codes.insert((topic.name.to_string(), p.partition_index), ErrorCode::from_code(p.error_code));
+        self.ask(
+            &to,
+            |_| delete_request(group, partitions),
+            |answer| {
+                ClientError::check(answer.error_code, None, || format!("cannot delete offsets of group '{group}'"))?;
+                let mut codes = BTreeMap::new();
+                for topic in &answer.topics {
+                    for p in &topic.partitions {
+                        codes.insert((topic.name.to_string(), p.partition_index), ErrorCode::from_code(p.error_code));
+                    }
                 }
-            }
-            Ok(codes)
-        })
+                Ok(codes)
+            },
+        )
     }
+}
+
+/// The OffsetDelete request for sorted partitions.
+pub fn delete_request(group: &str, partitions: &[Partition]) -> OffsetDeleteRequest {
+    let one = |p: &Partition| OffsetDeleteRequestPartition::default().with_partition_index(p.1);
+    let topics =
+        by_topic(partitions, one, |name, all| OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(all));
+    OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics)
 }
 
 /// The OffsetCommit request of a client that is not a member.

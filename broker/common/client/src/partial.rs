@@ -1,11 +1,12 @@
 //! `Partial`: a list with a part from each node, without the parts of the nodes that do not answer. For people; plans need whole lists.
 
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::metadata::Topics;
 use super::{ClientError, Cluster};
+use crate::world;
 
 /// A dead node's work has moved to the others by then, also with Kafka's session of 9 s.
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
@@ -57,7 +58,7 @@ impl Cluster {
         &mut self,
         mut ask: impl FnMut(&mut Cluster, i32) -> Result<Vec<T>, ClientError>,
     ) -> Result<Partial<T>, ClientError> {
-        let mut backoff = Backoff::until(Instant::now() + self.patience_of_lists());
+        let mut backoff = Backoff::until(world::now() + self.patience_of_lists());
         loop {
             let mut all = Partial { found: Vec::new(), left_out: Vec::new() };
             for node in self.retry(|cluster| cluster.metadata(Topics::None))?.brokers.iter().map(|broker| broker.id) {

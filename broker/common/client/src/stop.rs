@@ -59,7 +59,7 @@ impl Stop {
 
     /// Whether a wait must end.
     pub(super) fn ends_wait(&self) -> bool {
-        self.is_raised() && (!self.0.finishing.load(Ordering::Relaxed) || self.since().elapsed() >= GRACE)
+        self.is_raised() && (!self.0.finishing.load(Ordering::Relaxed) || crate::world::since(self.since()) >= GRACE)
     }
 
     /// The deadline of a wait, which is earlier after a signal.
@@ -68,7 +68,7 @@ impl Stop {
     }
 
     fn since(&self) -> Instant {
-        *self.0.since.get_or_init(Instant::now)
+        *self.0.since.get_or_init(crate::world::now)
     }
 }
 

@@ -11,13 +11,16 @@ use coreline_auth::explain;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection, Error};
 
+use super::world::Link;
 use super::{ClientError, Stop};
 
 /// A connected socket.
 #[derive(Debug)]
-pub(super) struct Stream {
-    socket: TcpStream,
-    tls: Option<Box<ClientConnection>>,
+pub(super) enum Stream {
+    Plain(TcpStream),
+    Tls(TcpStream, Box<ClientConnection>),
+    Simulated(Box<dyn Link>),
+    Closed,
 }
 
 impl Stream {
@@ -29,7 +32,7 @@ impl Stream {
         stop: &Stop,
         wait: Duration,
     ) -> Result<Stream, ClientError> {
-        let Some(config) = tls else { return Ok(Stream { socket, tls: None }) };
+        let Some(config) = tls else { return Ok(Stream::Plain(socket)) };
         let refused = |why: String| ClientError::Tls { at: at.to_owned(), why };
         let host = at.rsplit_once(':').map_or(at, |(host, _)| host).trim_matches(['[', ']']);
         let host = ServerName::try_from(host.to_owned()).map_err(|_| refused("a certificate cannot name this host".into()))?;
@@ -48,39 +51,44 @@ impl Stream {
                 _ => failure(at, error),
             });
         }
-        Ok(Stream { socket, tls: Some(Box::new(tls)) })
+        Ok(Stream::Tls(socket, Box::new(tls)))
     }
 
     /// The operator socket. Reading, writing and their timeouts are the same calls as for TCP.
     pub(super) fn local(socket: UnixStream) -> Stream {
-        Stream { socket: OwnedFd::from(socket).into(), tls: None }
-    }
-
-    /// Makes all further calls fail.
-    pub(super) fn close(&self) {
-        let _ = self.socket.shutdown(std::net::Shutdown::Both);
+        Stream::Plain(OwnedFd::from(socket).into())
     }
 
     pub(super) fn is_tls(&self) -> bool {
-        self.tls.is_some()
+        matches!(self, Stream::Tls(..))
     }
 
     pub(super) fn has_unread_bytes(&self, wait: Duration) -> bool {
-        self.socket.set_read_timeout(Some(wait)).and_then(|()| self.socket.peek(&mut [0])).is_ok_and(|bytes| bytes > 0)
+        let (Stream::Plain(socket) | Stream::Tls(socket, _)) = self else { return false };
+        socket.set_read_timeout(Some(wait)).and_then(|()| socket.peek(&mut [0])).is_ok_and(|bytes| bytes > 0)
     }
 
     pub(super) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let Some(tls) = &mut self.tls else { return self.socket.write_all(bytes) };
-        let mut stream = rustls::Stream::new(&mut **tls, &mut self.socket);
-        stream.write_all(bytes).and_then(|()| stream.flush())
+        match self {
+            Stream::Plain(socket) => socket.write_all(bytes),
+            Stream::Tls(socket, tls) => {
+                let mut stream = rustls::Stream::new(&mut **tls, socket);
+                stream.write_all(bytes).and_then(|()| stream.flush())
+            }
+            Stream::Simulated(link) => link.write_all(bytes),
+            Stream::Closed => Err(ErrorKind::BrokenPipe.into()),
+        }
     }
 
     /// Reads some bytes. Fails with `WouldBlock` if none arrive within `wait`.
     pub(super) fn read(&mut self, buffer: &mut [u8], wait: Duration) -> io::Result<usize> {
-        self.socket.set_read_timeout(Some(wait))?;
-        match &mut self.tls {
-            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.socket).read(buffer),
-            None => self.socket.read(buffer),
+        match self {
+            Stream::Plain(socket) => socket.set_read_timeout(Some(wait)).and_then(|()| socket.read(buffer)),
+            Stream::Tls(socket, tls) => {
+                socket.set_read_timeout(Some(wait)).and_then(|()| rustls::Stream::new(&mut **tls, socket).read(buffer))
+            }
+            Stream::Simulated(link) => link.read(buffer, wait),
+            Stream::Closed => Ok(0),
         }
     }
 }

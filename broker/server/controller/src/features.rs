@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use coreline_metadata::config::balance::{self, BalanceMode};
-use coreline_metadata::feature::{BALANCE, CORELINE, DELETION, RACK, SAFETY, SCHEMA, SHARD, SHARE, STREAMS, TIER, UNSTORED_ALONE};
+use coreline_metadata::feature::{BALANCE, CORELINE, DELETION, RACK, SAFETY, SCHEMA, SHARD, SHARE, STANDBY, STREAMS, TIER, UNSTORED_ALONE};
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use coreline_wire::api;
@@ -45,7 +45,7 @@ pub struct Feature {
 }
 
 /// The features that come on once all nodes have them.
-const OF_ALL_NODES: [Feature; 10] = [
+const OF_ALL_NODES: [Feature; 11] = [
     Feature { name: BALANCE, min: 0, max: 1, initial: 1 },
     Feature { name: CORELINE, min: 0, max: 1, initial: 1 },
     Feature { name: DELETION, min: 0, max: 1, initial: 1 },
@@ -54,6 +54,7 @@ const OF_ALL_NODES: [Feature; 10] = [
     Feature { name: SCHEMA, min: 0, max: 1, initial: 1 },
     Feature { name: SHARD, min: 0, max: 1, initial: 1 },
     Feature { name: SHARE, min: 0, max: 2, initial: 2 },
+    Feature { name: STANDBY, min: 0, max: 1, initial: 1 },
     Feature { name: STREAMS, min: 0, max: 1, initial: 1 },
     Feature { name: TIER, min: 0, max: 1, initial: 1 },
 ];
@@ -63,9 +64,20 @@ pub fn supported() -> impl Iterator<Item = Feature> {
     let group = Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 };
     let metadata = Feature { name: METADATA_VERSION_FEATURE, min: METADATA_VERSION, max: METADATA_VERSION, initial: METADATA_VERSION };
     let group = api::find(CONSUMER_GROUP_HEARTBEAT).map(|_| group);
-    let [balance, own, deletion, rack, safety, schema, shard, share, streams, tier] = OF_ALL_NODES;
+    let [balance, own, deletion, rack, safety, schema, shard, share, standby, streams, tier] = OF_ALL_NODES;
     let transaction = Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 };
-    [balance, own, deletion].into_iter().chain(group).chain([metadata, rack, safety, schema, shard, share, streams, tier, transaction])
+    [balance, own, deletion].into_iter().chain(group).chain([
+        metadata,
+        rack,
+        safety,
+        schema,
+        shard,
+        share,
+        standby,
+        streams,
+        tier,
+        transaction,
+    ])
 }
 
 pub(super) fn needs_all_nodes(name: &str) -> bool {
@@ -167,6 +179,9 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         }
         (std::cmp::Ordering::Less, _) if [CORELINE, SCHEMA].contains(&feature.name) && !image.schemas.is_unused() => {
             refuse("older nodes cannot read the metadata once the schema registry was used".to_owned())
+        }
+        (std::cmp::Ordering::Less, _) if [CORELINE, STANDBY].contains(&feature.name) && image.imports.site != Default::default() => {
+            refuse("older nodes cannot read the metadata once the cluster has had a standby, or was promoted".to_owned())
         }
         (std::cmp::Ordering::Less, _) if [CORELINE, TIER].contains(&feature.name) && *image.tiers != Default::default() => {
             refuse("older nodes cannot read the metadata once tiered storage was used".to_owned())

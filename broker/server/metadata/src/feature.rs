@@ -1,6 +1,6 @@
 //! The features that hold back new records and messages until every node can read them. `controller/src/features.rs` sets their levels.
 //!
-//! Every node that is admitted has all of them but [`SAFETY`]. Their levels can still be low: at the first start of an old cluster, or
+//! Every node that is admitted has all of them but [`SAFETY`] and [`STANDBY`]. Their levels can still be low: at the first start of an old cluster, or
 //! after `kafka-features downgrade`. Nodes of 0.2.0 obey a low level, and earlier releases may get the data back. So a level is asked
 //! before a record is stored, and wherever all nodes must act alike. A message alone needs no level but [`SAFETY`].
 
@@ -26,9 +26,11 @@ pub const DELETION: &str = coreline_wire::message::deleted_topics::FEATURE;
 pub const RACK: &str = "rack.version";
 /// Level 1: every node speaks version 12 of the protocol between nodes, and reads the records and messages of release 0.3.0.
 pub const SAFETY: &str = "safety.version";
+/// Level 1: every node speaks version 13 of the protocol between nodes, and reads what a live site remembers of its standbys.
+pub const STANDBY: &str = coreline_wire::message::site::FEATURE;
 /// The features that a node which runs alone has at level 1 without a record. An older release would keep such a record, also when it
 /// grows into a cluster of nodes that lack the feature.
-pub const UNSTORED_ALONE: &[&str] = &[BALANCE, DELETION, RACK, SAFETY, SCHEMA, SHARD, TIER];
+pub const UNSTORED_ALONE: &[&str] = &[BALANCE, DELETION, RACK, SAFETY, SCHEMA, SHARD, STANDBY, TIER];
 
 impl MetadataImage {
     /// The level of a feature, stored or [implied](UNSTORED_ALONE).

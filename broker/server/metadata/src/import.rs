@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::{ProducerId, TopicId};
 use coreline_wire::message::import::{Closure, Purpose, Run};
+use coreline_wire::message::site::Site;
 use coreline_wire::message::standby::{Cut, Fork};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,9 @@ pub struct ImportImage {
     /// Snapshots store it apart.
     #[serde(skip)]
     pub standby: StandbyImage,
+    /// This too.
+    #[serde(skip)]
+    pub site: Site,
 }
 
 /// A change of [`ImportImage`]. Variants are only added at the end.
@@ -60,6 +64,8 @@ pub enum ImportRecord {
     Settle(TopicId, Vec<(i32, i64)>),
     /// The copies of these partitions of a topic end here.
     Fork(TopicId, Vec<(i32, Fork)>),
+    /// What the cluster remembers as a live site from now on. Needs `standby.version` 1.
+    Site(Site),
 }
 
 /// The hidden name in the shrink of this topic.
@@ -130,6 +136,7 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         ImportRecord::Reborn(id, None) => change(image, delta, id, |imports| imports.reborn.remove(&id)),
         // Each topic gets a new closure in the same entry, and learns of this with it.
         ImportRecord::Locked(locked_ms) => Arc::make_mut(&mut image.imports).standby = StandbyImage { locked_ms, ..Default::default() },
+        ImportRecord::Site(ref site) => Arc::make_mut(&mut image.imports).site = site.clone(),
         ImportRecord::Cut(id, ref cuts) => change(image, delta, id, |imports| bounds(imports, id).cuts.extend(cuts.iter().copied())),
         ImportRecord::Settle(id, ref ends) => change(image, delta, id, |imports| bounds(imports, id).settled.extend(ends.iter().copied())),
         ImportRecord::Fork(id, ref forks) => change(image, delta, id, |imports| bounds(imports, id).forks.extend(forks.iter().copied())),

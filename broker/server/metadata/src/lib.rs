@@ -14,6 +14,7 @@ pub mod config;
 pub mod cordon;
 pub mod deleted;
 pub mod delta;
+mod digest;
 pub mod disks;
 pub mod feature;
 pub mod image;

@@ -9,6 +9,9 @@ use crate::controller::api::NodeRegistration;
 
 /// Why the node's release cannot take part, if it cannot.
 pub(in crate::cluster) fn is_too_old(image: &MetadataImage, node: &Hello) -> Option<&'static str> {
+    if image.has_level(feature::STANDBY, 1) && !node.has_forecasts() {
+        return Some("the cluster is at standby.version 1, which this node's release lacks: install the release of the other nodes");
+    }
     ((image.has_level(feature::SAFETY, 1) || image.has_deletion_records()) && !node.has_safety())
         .then_some("the cluster is at safety.version 1, which this node's release lacks: install the release of the other nodes")
 }

@@ -68,7 +68,7 @@ impl<D: Disk> Node<D> {
         if let Call::Heartbeat { id, epoch, is_full, evidence } = &call {
             let (run, mut sessions) = ((*id, *epoch), self.sessions.borrow_mut());
             sessions.beat(run, *is_full, time::now());
-            if caller.has_safety() {
+            if caller.has_forecasts() {
                 sessions.note_upgraded(run);
             }
             // A run that has been replaced must not speak for its successor.

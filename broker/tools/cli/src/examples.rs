@@ -171,6 +171,7 @@ pub const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("standby follow", &["coreline standby follow --from east:9092 -b west:9092"]),
+    ("standby forget", &["coreline standby forget -b east:9092"]),
     ("standby status", &["coreline standby status -b west:9092"]),
     ("standby promote", &["coreline standby promote -b west:9092", "coreline standby promote -b west:9092 --source-lost --execute"]),
     ("standby rejoin", &["coreline standby rejoin --from west:9092 -b east:9092 --execute"]),

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clap::builder::Resettable;
 use clap::{Args, Subcommand};
-use coreline_transfer::migrate::standby::{self, Options, Report, Status};
+use coreline_health::health::standby::{Role, Verdict};
 use coreline_transfer::migrate::{self, of_source};
+use coreline_transfer::standby::{self, Options, Report, Status};
 
 use crate::client::Settings;
 use crate::failure::Failure;
@@ -19,13 +20,19 @@ use crate::remote::{Invocation, Remote, Source};
 pub enum StandbyCommand {
     /// Make this cluster the standby of another one, and keep it current. After a switch, it copies the other way.
     Follow(Follow),
-    /// Show how old the copy is, and what holds it up. Exits with 1 if something does.
+    /// Show what a takeover would lose now. Exits with 1 if that is too much, or something holds the copy up. Both sites can tell.
     Status,
     /// Make this standby the live site.
     #[command(mut_arg("from", |from| from.required_unless_present(Resettable::Reset).help("Bootstrap brokers of the source [default: those that the standby has copied from]")))]
     Promote(Promote),
     /// Make this cluster the standby of the live site, and move the records that only this one has to lost/tails/.
+    #[command(mut_arg("from", |from| from.required_unless_present("cancel")))]
     Rejoin(Rejoin),
+    /// Let the live site forget a standby that is gone for good, so that its health passes again.
+    Forget {
+        /// The standby's address as `status` prints it [default: all].
+        address: Option<String>,
+    },
 }
 
 /// The options of the copy.
@@ -85,6 +92,12 @@ pub struct Rejoin {
     /// Do it. Without this, only print what would be done.
     #[arg(long)]
     execute: bool,
+    /// Go on although this site was promoted later than the source, or has nothing in common with it. It loses all that the source lacks.
+    #[arg(long)]
+    discard_this_site: bool,
+    /// Undo a rejoin that has locked this cluster, and has cut nothing yet.
+    #[arg(long, conflicts_with = "discard_this_site")]
+    cancel: bool,
     #[command(flatten)]
     copying: Copying,
 }
@@ -95,7 +108,7 @@ impl Copying {
         let max_lag = Duration::from_secs(1);
         // A command that is meant to end gives up after a while of errors.
         let copy = migrate::Options { dry_run: !execute, once: true, replicas, keep_local, without_acls, max_lag, ..Default::default() };
-        Options { copy, point_every: Duration::from_millis(500), without_fallback }
+        Options { copy, point_every: Duration::from_millis(500), without_fallback, discards_this_site: false }
     }
 
     fn source(&self, remote: &Remote) -> Result<Settings, Failure> {
@@ -124,7 +137,18 @@ pub(crate) fn run(invocation: &Invocation<StandbyCommand>) -> Result<(), Failure
             show_report(out, &standby::promote(&options, from, to)?, args.execute)
         }
         StandbyCommand::Rejoin(args) => {
-            show_report(out, &standby::rejoin(&args.copying.options(args.execute), args.copying.source(remote)?, to)?, args.execute)
+            let options = Options { discards_this_site: args.discard_this_site, ..args.copying.options(args.execute) };
+            let report = if args.cancel {
+                standby::cancel_rejoin(&options, to)
+            } else {
+                standby::rejoin(&options, args.copying.source(remote)?, to)
+            };
+            show_report(out, &report?, args.execute)
+        }
+        StandbyCommand::Forget { address } => {
+            let forgotten = standby::forget(to, address.clone())?;
+            let line = |address| format!("forgot the standby at {address}; a `follow` that still runs makes it known again");
+            out.value_or(&forgotten, |out| forgotten.iter().try_for_each(|address| out.line(&line(address))))
         }
     }
 }
@@ -139,17 +163,28 @@ fn show_report(out: &mut Out, report: &Report, is_executed: bool) -> Result<(), 
 
 fn show_status(out: &mut Out, status: &Status) -> Result<(), Failure> {
     let seconds = |ms: i64| format!("{:.1} s", ms as f64 / 1000.0);
-    let mut lines = vec!["this cluster is live, and no standby".to_owned()];
-    if status.role == "standby" {
-        let lag = status.lag_ms.map_or_else(String::new, |ms| format!("; it was {} behind at the last report", seconds(ms)));
-        let point = |ms| format!("the recovery point for transactions and group offsets is {} old", seconds(ms));
-        lines = vec![
-            format!("this cluster is the standby of {}", status.source.join(",")),
-            status.age_ms.map_or("the copy has not caught up yet".to_owned(), |ms| format!("the copy is at most {} old{lag}", seconds(ms))),
-            status.recovery_point_age_ms.map_or("there is no recovery point yet".to_owned(), point),
-        ];
-        lines.extend(status.held_up_by.iter().map(|why| format!("held up: {why}")));
+    let (loss, held) = (|age_ms| Verdict { age_ms, hold: None }.loss(), |why: &String| format!("held up: {why}"));
+    let mut lines = Vec::new();
+    match status.state {
+        Role::Live if status.standbys.is_empty() => lines.push("this cluster is live, and knows of no standby".to_owned()),
+        Role::Live => lines.push("this cluster is live".to_owned()),
+        Role::Standby => {
+            let point = |ms| format!("the recovery point for transactions and group offsets is {} old", seconds(ms));
+            let lag = status.lag_ms.map_or_else(String::new, |ms| format!("; records were {} behind at the last report", seconds(ms)));
+            lines.push(format!("this cluster is the standby of {}", status.source.join(",")));
+            lines.extend(
+                status.age_ms.map(|ms| format!("the copy is at most {} old, which is what a takeover would lose{lag}", seconds(ms))),
+            );
+            lines.push(status.recovery_point_age_ms.map_or("there is no recovery point yet".to_owned(), point));
+        }
+        _ => lines.push(format!("this cluster is locked, and the other site is {}", status.source.join(","))),
     }
+    for standby in &status.standbys {
+        lines.push(format!("it has a standby at {}: {}", standby.address, loss(standby.age_ms)));
+        lines.extend(standby.held_up_by.iter().map(held));
+    }
+    lines.extend(status.remarks.iter().map(|remark| format!("note: {remark}")));
+    lines.extend(status.held_up_by.iter().filter(|_| status.state != Role::Live).map(held));
     out.value_or(status, |out| lines.iter().try_for_each(|line| out.line(line)))?;
     if status.held_up_by.is_some() { Err(Failure::Reported) } else { Ok(()) }
 }

@@ -7,6 +7,9 @@ use crate::failure::Failure;
 
 /// After this call, the first Ctrl-C (or SIGTERM) raises `stop`, and the second ends the program immediately.
 pub fn catch(stop: &Stop) -> Result<(), Failure> {
+    if coreline_client::world::simulated().is_some() {
+        return Ok(());
+    }
     let (raised, number) = stop.flags();
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
         let armed = signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&raised));

@@ -39,11 +39,7 @@ pub mod user;
 use coreline_client::{self as client, client_config};
 use coreline_health::{activity, health, lag};
 
-/// Milliseconds since 1970.
-pub fn now_ms() -> i64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
-}
+pub use coreline_client::world::now_ms;
 
 /// Parses a partition list: `0`, `0,2`, `0-3,7`.
 pub fn partition_list(text: &str) -> Result<Vec<i32>, String> {

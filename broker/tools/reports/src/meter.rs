@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use coreline_client::world;
 use coreline_text::visible::harmless;
 
 use crate::moment::show_bytes;
@@ -30,13 +31,13 @@ pub struct Meter {
 impl Meter {
     /// `verb` begins the line, such as `copied`.
     pub fn new(verb: &'static str) -> Meter {
-        let log_due = (!std::io::stderr().is_terminal()).then(|| Instant::now() + Duration::from_secs(1));
+        let log_due = (!std::io::stderr().is_terminal()).then(|| world::now() + Duration::from_secs(1));
         Meter { verb, line: Progress::new(false), samples: VecDeque::new(), log_due, logged: String::new() }
     }
 
     /// Shows bytes done of an estimated total. What is done at the first call does not count for the rate.
     pub fn show(&mut self, done: u64, total: u64) {
-        let now = Instant::now();
+        let now = world::now();
         if self.samples.back().is_none_or(|(at, _)| now - *at >= Duration::from_secs(1)) {
             self.samples.push_back((now, done));
         }
@@ -52,8 +53,8 @@ impl Meter {
     /// Shows other text in its place.
     pub fn say(&mut self, text: &str) {
         self.line.show(|| harmless(text));
-        if self.log_due.is_some_and(|due| due <= Instant::now()) && self.logged != text {
-            (self.log_due, self.logged) = (Some(Instant::now() + LOG_INTERVAL), text.to_owned());
+        if self.log_due.is_some_and(|due| due <= world::now()) && self.logged != text {
+            (self.log_due, self.logged) = (Some(world::now() + LOG_INTERVAL), text.to_owned());
             note(harmless(text));
         }
     }
@@ -77,14 +78,14 @@ impl Progress {
         Progress {
             terminal: std::io::stderr().is_terminal() && !shared && !are_kept(),
             shown: false,
-            next: Instant::now() + Duration::from_secs(1),
+            next: world::now() + Duration::from_secs(1),
         }
     }
 
     /// Shows this text, at most a few times per second.
     pub fn show(&mut self, text: impl FnOnce() -> String) {
-        if self.terminal && Instant::now() >= self.next {
-            self.next = Instant::now() + Duration::from_millis(200);
+        if self.terminal && world::now() >= self.next {
+            self.next = world::now() + Duration::from_millis(200);
             self.shown = true;
             let _ = write!(std::io::stderr(), "\r\x1b[K{}", text());
         }

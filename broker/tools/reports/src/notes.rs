@@ -10,9 +10,10 @@ thread_local! {
 
 /// Tells the user.
 pub fn note(text: String) {
-    KEPT.with_borrow_mut(|kept| match kept {
-        Some(notes) => notes.push(text),
-        None => eprintln!("coreline: {text}"),
+    KEPT.with_borrow_mut(|kept| match (kept, coreline_client::world::simulated()) {
+        (Some(notes), _) => notes.push(text),
+        (None, Some(world)) => world.note(text),
+        (None, None) => eprintln!("coreline: {text}"),
     });
 }
 

@@ -7,7 +7,7 @@ use coreline_client::transactions::Open;
 use coreline_client::{ClientError, Cluster};
 use coreline_wire::ErrorCode;
 use coreline_wire::ids::TopicId;
-use coreline_wire::message::import::{Begin, Control, Imports, LogState, Part, Refusal, Run};
+use coreline_wire::message::import::{Begin, ClosedTopic, Control, Imports, LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
 use coreline_wire::record::control::EndTransactionMarker;
@@ -76,6 +76,12 @@ impl Importer {
         Importer { run, topics: BTreeMap::new(), is_stale: true }
     }
 
+    /// For these topics, whose leaders need not be asked for unless they have changed.
+    pub(crate) fn knowing(run: Run, topics: &[ClosedTopic]) -> Importer {
+        let leaders = |topic: &ClosedTopic| (topic.id, (topic.name.clone(), topic.leaders.iter().map(|(node, _)| *node).collect()));
+        Importer { run, topics: topics.iter().map(leaders).collect(), is_stale: false }
+    }
+
     /// Appends with retries, and returns the state of each part's partition. A retry sends only the batches that have not arrived.
     pub(crate) fn append(&mut self, cluster: &mut Cluster, parts: Vec<Part>) -> Result<Vec<LogState>, ClientError> {
         let mut states = vec![LogState::default(); parts.len()];
@@ -112,8 +118,7 @@ impl Importer {
     /// One try. A leader that cannot be reached fails only its own parts, with a retriable code.
     pub(crate) fn append_once(&mut self, cluster: &mut Cluster, parts: &[Part]) -> Result<Vec<Result<LogState, Refusal>>, ClientError> {
         if self.is_stale || parts.iter().any(|part| self.leader(part).is_none()) {
-            let closed = cluster.import_control(&Control::List)?.topics.into_iter();
-            self.topics = closed.map(|topic| (topic.id, (topic.name, topic.leaders.iter().map(|(node, _)| *node).collect()))).collect();
+            *self = Importer::knowing(self.run, &cluster.import_control(&Control::List)?.topics);
             // A node may have come back at another address.
             cluster.metadata(coreline_client::metadata::Topics::None)?;
         }

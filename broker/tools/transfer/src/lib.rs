@@ -6,7 +6,9 @@
 //! |---|---|
 //! | `backup/` | backups in a directory or a bucket |
 //! | `tier/` | verifying, claiming and restoring the store of tiered storage |
-//! | `migrate/` | copying and following another cluster, the cutover, and a standby |
+//! | `migrate/` | copying and following another cluster, and the cutover |
+//! | `standby/` | a copy of a whole site that never ends, and can turn around |
+//! | `copy/` | the copying of batches that both share |
 //! | `shrink/` | fewer partitions, also for the simulation |
 //! | `restore/` | the driver of both restores |
 //! | `compaction/` | whether the gaps of a copy are harmless |
@@ -16,7 +18,7 @@
 //! | `settings`, `tiering`, `expiry` | the settings that a copied topic needs, its tier, and its retention |
 //! | `topics` | the topics of a cluster, and the offsets of their logs |
 //! | `checks`, `capacity` | rights, disk space and the target's limits, before anything changes |
-//! | `import`, `attendant` | creating and filling closed topics; showing the cluster that a command is alive |
+//! | `import`, `attendant`, `ticker` | creating and filling closed topics; showing the cluster that a command is alive; the thread for that |
 //! | `selection`, `address` | the topics and the store that the user has named |
 //! | `planted` | deliberate faults for a test |
 
@@ -31,6 +33,7 @@ pub mod backup;
 pub mod capacity;
 mod checks;
 mod compaction;
+mod copy;
 pub mod expiry;
 mod groups;
 mod import;
@@ -42,13 +45,14 @@ pub mod schemas;
 pub mod selection;
 pub mod settings;
 pub mod shrink;
+pub mod standby;
+mod ticker;
 pub mod tier;
 mod tiering;
 mod topics;
 
-use std::time::Duration;
-
 use coreline_client::Stop;
+use coreline_client::world::sleep as pause;
 use coreline_reports::failure::Failure;
 use coreline_reports::interrupt;
 use coreline_text::visible::quoted;
@@ -78,9 +82,4 @@ pub(crate) fn some_of<T: AsRef<str>>(names: &[T]) -> String {
     const SHOWN: usize = 10;
     let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
     names.iter().take(SHOWN).map(|name| quoted(name.as_ref())).chain(more).collect::<Vec<_>>().join(", ")
-}
-
-#[allow(clippy::disallowed_methods)] // A command's thread, not a shard.
-pub(crate) fn pause(time: Duration) {
-    std::thread::sleep(time);
 }

@@ -1,6 +1,6 @@
 //! Deliberate faults of shrink, backup, migration and the standby, which tests must find or recover from.
 //!
-//! Commands run in processes of their own, so the variable `CORELINE_PLANTED_FAULT` chooses one. A release build has none of them.
+//! The variable `CORELINE_PLANTED_FAULT` chooses one, or else the simulation. A release build has none of them.
 
 /// A fault that can be planted.
 #[derive(Clone, Copy, Debug)]
@@ -15,9 +15,17 @@ pub enum Fault {
     RestoreAddsRules,
     /// A wave of a migration writes the source's rules over those of the operator.
     WaveUndoesOperator,
-    /// The promotion of a standby cuts no log. `tests/cluster/standby/losses.rs` must find this one.
+    /// The promotion of a standby cuts no log.
     PromotionCutsNothing,
-    /// It fails after it has aborted the open transactions. `tests/cluster/standby/promoting.rs` resumes it.
+    /// A rejoin does not ask which site is the newer one.
+    RejoinTrustsAddresses,
+    /// A standby deletes every topic that its source lacks.
+    AbsenceIsDeletion,
+    /// A standby copies the ACLs of its source only once.
+    RulesCopiedOnce,
+    /// A standby claims each recovery point before the copy has reached it.
+    PointCountsEarly,
+    /// A promotion fails after it has aborted the open transactions. `tests/cluster/standby/promoting.rs` resumes it.
     PromotionEndsEarly,
     /// A rejoin ends when it has written its point. `tests/cluster/standby/second_loss.rs` has this one and the rest.
     RejoinEndsLocked,
@@ -31,13 +39,18 @@ pub enum Fault {
 
 impl Fault {
     pub(crate) fn is_planted(self) -> bool {
-        cfg!(debug_assertions) && std::env::var("CORELINE_PLANTED_FAULT").is_ok_and(|chosen| chosen == format!("{self:?}"))
+        let chosen = || match coreline_client::world::simulated() {
+            Some(world) => world.planted().map(str::to_owned),
+            None => std::env::var("CORELINE_PLANTED_FAULT").ok(),
+        };
+        cfg!(debug_assertions) && chosen().is_some_and(|chosen| chosen == format!("{self:?}"))
     }
 
     /// Ends the command as a kill would.
     pub fn exit_if_planted(self) {
         if self.is_planted() {
             note!("a planted fault");
+            assert!(coreline_client::world::simulated().is_none(), "a planted fault");
             std::process::exit(1);
         }
     }

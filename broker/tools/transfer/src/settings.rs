@@ -201,9 +201,19 @@ fn try_out_with(target: &mut Cluster, values: &Values, factor: i16) -> Result<Va
 
 /// Makes `wanted` the settings of a topic that has `present`.
 pub(crate) fn apply(target: &mut Cluster, topic: &str, present: &Values, wanted: &Values) -> Result<(), ClientError> {
-    let mut changes = changes(present, wanted);
-    changes.retain(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
-    if changes.is_empty() { Ok(()) } else { rows::alter(target, &Resource::Topic(topic.to_owned()), &changes, false) }
+    apply_each(target, vec![(topic.to_owned(), present.clone(), wanted)])
+}
+
+/// The same for many topics, with one request for those that change alike. It tries all before it returns an error.
+pub(crate) fn apply_each(target: &mut Cluster, all: Vec<(String, Values, &Values)>) -> Result<(), ClientError> {
+    let mut alike = BTreeMap::<Vec<Change>, Vec<Resource>>::new();
+    for (topic, present, wanted) in all {
+        let mut changes = changes(&present, wanted);
+        changes.retain(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
+        alike.entry(changes).or_default().push(Resource::Topic(topic));
+    }
+    alike.remove(&Vec::new());
+    Vec::from_iter(alike.iter().flat_map(|(changes, topics)| rows::alter_each(target, topics, changes, false))).into_iter().collect()
 }
 
 /// The changes that turn `present` into `wanted`.

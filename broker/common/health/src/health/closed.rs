@@ -56,6 +56,7 @@ pub(super) struct Findings {
     pub(super) unknown: Vec<Finding>,
     pub(super) notes: Vec<Finding>,
     pub(super) copies: Copies,
+    pub(super) standbys: Copies,
 }
 
 impl Closed {
@@ -89,7 +90,7 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     }
     let mut runs: BTreeMap<Run, Note> = BTreeMap::new();
     facts.closed.values().for_each(|closed| runs.entry(closed.run).or_default().merge(&closed.note));
-    let mut verdict = Findings::default();
+    let mut verdict = super::standby::judge_live(facts);
     let mut all: BTreeMap<(Command, Work, Option<Cause>), Alike<'_>> = BTreeMap::new();
     for (name, closed) in &facts.closed {
         let (command, note) = (command_of(facts, closed), &runs[&closed.run]);
@@ -242,10 +243,7 @@ mod tests {
             let older = facts(IMPORT, "cluster c", r#"{"is_running": true, "copied_ms": 0}"#, None);
             all.closed.insert("u".into(), older.closed["t"].clone());
             let health = health::judge(&all);
-            assert_eq!(
-                health.copies,
-                Copies { age_ms: Some(now_ms - 100_000), causes: causes.iter().copied().collect(), is_standby: false }
-            );
+            assert_eq!(health.copies, Copies { age_ms: Some(now_ms - 100_000), causes: causes.iter().copied().collect() });
             let findings = if causes.is_empty() { &health.notes } else { &health.problems };
             assert!(health.healthy == causes.is_empty() && findings.iter().any(|one| one.what.ends_with(end)), "{health:?}");
         }

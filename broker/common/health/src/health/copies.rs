@@ -21,17 +21,9 @@ pub(super) struct Note {
     pub(super) is_running: bool,
     /// The copy has all that the source had at this time; 0 if it has never caught up. Earlier releases do not tell.
     pub(super) copied_ms: Option<i64>,
-    pulse: Option<Pulse>,
+    pub(super) pulse: Option<Pulse>,
     /// Only in the note of a standby's own topic.
-    pub(super) standby: Option<Role>,
-}
-
-/// What health reads of a standby's role.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Role {
-    /// A command that has to end before anybody copies.
-    pub(super) step: Option<String>,
+    pub(super) standby: Option<super::standby::State>,
 }
 
 /// What a running command has said last.
@@ -63,6 +55,8 @@ pub enum Cause {
     Refusal,
     /// The command has stopped, or says nothing.
     Command,
+    /// A standby is too old, and nothing else is known.
+    Age,
 }
 
 /// All migrations into a cluster.
@@ -72,8 +66,6 @@ pub struct Copies {
     pub age_ms: Option<i64>,
     /// What holds any of them up.
     pub causes: BTreeSet<Cause>,
-    /// The copy is that of a standby, which has no other.
-    pub is_standby: bool,
 }
 
 impl Note {
@@ -109,6 +101,7 @@ impl Cause {
             Cause::Target => "target",
             Cause::Refusal => "refusal",
             Cause::Command => "command",
+            Cause::Age => "age",
         }
     }
 
@@ -120,7 +113,7 @@ impl Cause {
             }
             Cause::Target => "mend this cluster, and the copy goes on",
             Cause::Refusal => "do what `coreline migrate` has printed; until then there is no cutover",
-            Cause::Command => "check the clock of the host of `coreline migrate`, and run that command again",
+            Cause::Command | Cause::Age => "check the clock of the host of `coreline migrate`, and run that command again",
         }
     }
 }
@@ -135,7 +128,8 @@ pub fn show_age(copied_ms: Option<i64>, now_ms: i64) -> String {
     }
 }
 
-fn span(ms: i64) -> String {
+/// A time in a unit that fits it.
+pub fn span(ms: i64) -> String {
     match ms / 1000 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),

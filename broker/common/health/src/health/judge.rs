@@ -61,6 +61,7 @@ pub fn judge(facts: &Facts) -> Health {
         unknown,
         refused: false,
         copies: closed.copies,
+        standbys: closed.standbys,
         io: io_modes::nodes(facts),
         notes: notes
             .into_iter()

@@ -16,7 +16,7 @@ mod majority;
 mod queues;
 mod racks;
 mod sick;
-mod standby;
+pub mod standby;
 mod symptom;
 mod tails;
 
@@ -117,6 +117,10 @@ pub struct Facts {
     pub closed: BTreeMap<String, Closed>,
     /// The newest run of an import or a shrink before the nodes were asked. Their reports cannot name a later one.
     pub last_run: Run,
+    /// The standbys that a live site remembers.
+    pub standbys: Vec<coreline_wire::message::site::Watch>,
+    /// The most that a takeover may lose.
+    pub standby_age_max_ms: i64,
     /// The time of the node that judges, in milliseconds since 1970.
     pub now_ms: i64,
     /// The client may not describe every topic, and the reason for which a migration is stuck can name any.
@@ -296,6 +300,9 @@ pub struct Health {
     /// For the metrics.
     #[serde(skip)]
     pub copies: copies::Copies,
+    /// The same for this cluster as a standby, or for its standbys.
+    #[serde(skip)]
+    pub standbys: copies::Copies,
 }
 
 impl Health {

@@ -80,6 +80,12 @@ pub fn check_feature(image: &MetadataImage, control: &Control) -> Outcome<()> {
         let why = "A standby needs the feature safety.version, which comes on once every node is upgraded and running.";
         return refuse(ErrorCode::UnsupportedVersion, why);
     }
+    if matches!(control, Control::Standby(request) if request.needs_feature()) && !image.has_level(feature::STANDBY, 1) {
+        return refuse(
+            ErrorCode::UnsupportedVersion,
+            "This needs the feature standby.version, which comes on once every node is upgraded.",
+        );
+    }
     let why = "This needs the feature coreline.version, which comes on once every node is upgraded and running.";
     if image.has_level(feature::CORELINE, 1) { Ok(()) } else { refuse(ErrorCode::UnsupportedVersion, why) }
 }

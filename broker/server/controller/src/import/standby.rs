@@ -3,10 +3,11 @@
 use coreline_metadata::import::ImportRecord;
 use coreline_metadata::record::MetadataRecord;
 use coreline_metadata::standby::is_of_standby;
-use coreline_metadata::{MetadataImage, PartitionImage};
+use coreline_metadata::{MetadataImage, PartitionImage, feature};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, TopicId, TopicPartition};
 use coreline_wire::message::import::{Closure, Purpose, Run};
+use coreline_wire::message::site::{Origin, STANDBYS_MAX, Site, Watch};
 use coreline_wire::message::standby::{Claim, Cut, Request, SOURCE, TOPIC, UNDELETED_NOTE, is_fallback};
 
 use super::{Draft, Outcome, check_text, fenced, is_closed, refuse};
@@ -35,7 +36,18 @@ impl Draft {
     pub(super) fn standby(&mut self, request: &Request, env: &mut Env<'_>) -> Outcome<(Run, Vec<TopicId>)> {
         let (run, done) = match request {
             Request::Take { claim, source, note } => return self.take_all(*claim, source, note, env),
-            Request::Open { run } => (run, self.open_all(*run)),
+            Request::Open { run } => (run, self.open_all(*run, None)),
+            Request::Promote { run, promotion } => {
+                check_size(promotion.from.iter().map(String::len).sum::<usize>() + promotion.from.len())?;
+                (run, self.open_all(*run, Some(Origin::Promoted(promotion.clone()))))
+            }
+            Request::Report { site, watch } => (&0, self.watch(*site, watch)),
+            Request::Forget(address) => {
+                let mut site = self.image.imports.site.clone();
+                site.standbys.retain(|watch| address.as_ref().is_some_and(|address| *address != watch.address));
+                self.remember(site);
+                (&0, Ok(()))
+            }
             Request::Cut { run, topic, cuts } => (run, self.cut(*run, *topic, cuts)),
             Request::Settle { run, offsets } => {
                 self.check_import(Some(*run), &self.image.standby().map_or(SOURCE.to_owned(), |own| own.source.clone()))?;
@@ -68,11 +80,17 @@ impl Draft {
         match claim {
             Claim::Empty if topics.is_empty() => {}
             Claim::Run(run) if image.standby().is_some_and(|own| own.run == run) => {}
-            Claim::Empty | Claim::Run(_) => return refuse(ErrorCode::ProducerFenced, "The cluster has changed since the command looked."),
+            Claim::Live { promotions, now_ms } if image.standby().is_none() && image.imports.site.promotions() == promotions => {
+                self.add(ImportRecord::Locked(now_ms));
+            }
+            Claim::Empty | Claim::Run(_) | Claim::Live { .. } => {
+                return refuse(ErrorCode::ProducerFenced, "The cluster has changed since the command looked.");
+            }
             Claim::Lock { now_ms } => {
                 self.add(ImportRecord::Locked(if image.standby().is_none() { now_ms } else { image.imports.standby.locked_ms }));
             }
         }
+        self.remember(Site { standbys: Vec::new(), ..image.imports.site.clone() });
         let run = self.new_run();
         let closure = |purpose, note: &str| Closure { run, purpose, source: source.to_owned(), note: note.to_owned() };
         for topic in topics {
@@ -95,9 +113,33 @@ impl Draft {
         self.raise_epochs(own, &[0]).map(|()| (run, vec![own]))
     }
 
-    fn open_all(&mut self, run: Run) -> Outcome<()> {
+    fn watch(&mut self, meant: Option<i64>, watch: &Watch) -> Outcome<()> {
+        check_size(watch.address.len() + watch.hold.as_ref().map_or(0, String::len))?;
+        if self.image.standby().is_none() && self.image.first_producer_id().map(|id| id.get()) == meant {
+            let mut site = self.image.imports.site.clone();
+            site.standbys.retain(|known| known.id != watch.id && known.address != watch.address);
+            site.standbys.drain(..site.standbys.len().saturating_sub(STANDBYS_MAX - 1));
+            site.standbys.push(watch.clone());
+            self.remember(site);
+        }
+        Ok(())
+    }
+
+    fn remember(&mut self, site: Site) {
+        if site != self.image.imports.site && self.image.has_level(feature::STANDBY, 1) {
+            self.add(ImportRecord::Site(site));
+        }
+    }
+
+    fn open_all(&mut self, run: Run, origin: Option<Origin>) -> Outcome<()> {
         let Some(own) = self.image.topic_id(TOPIC).filter(|_| self.image.standby().is_some()) else { return Ok(()) };
         self.held(run, own)?;
+        // A site that was only locked is what it was. One with copies is newer than its count says.
+        let has_copies =
+            self.image.imports.closed.iter().any(|(id, closure)| *id != own && closure.purpose == COPY && closure.note != UNDELETED_NOTE);
+        if let Some(origin) = origin.or(has_copies.then_some(Origin::Uncounted)) {
+            self.remember(Site { origin, standbys: Vec::new() });
+        }
         for id in Vec::from_iter(self.image.imports.closed.keys().copied()) {
             // A reborn topic has taken no batch, and some disk may still have its earlier life.
             match id == own || self.image.imports.reborn.contains_key(&id) {
@@ -162,5 +204,15 @@ impl Draft {
     }
 }
 
+fn check_size(text_bytes: usize) -> Outcome<()> {
+    if text_bytes <= SITE_TEXT_BYTES_MAX {
+        Ok(())
+    } else {
+        refuse(ErrorCode::InvalidRequest, "The addresses of the other site are too long.")
+    }
+}
+
+/// Each report stores the texts of all standbys again.
+const SITE_TEXT_BYTES_MAX: usize = 16 << 10;
 /// Every topic stores its source.
 const SOURCE_BYTES_MAX: usize = 512;

@@ -448,9 +448,9 @@ specs! {
         MIGRATION_AGE: Gauge = "coreline_migration_age_seconds",
         /// 1 while a migration is stuck, by cause: source, target, refusal or command.
         MIGRATION_STUCK: Gauge = "coreline_migration_stuck",
-        /// On a standby: the age of the copy, once it has caught up. It counts from a report that comes every second.
+        /// What a takeover would lose now, once the standby has caught up. Both sites have it; the live one has that of its oldest standby.
         STANDBY_AGE: Gauge = "coreline_standby_age_seconds",
-        /// 1 while the copy of a standby is held up, by cause: source, target, refusal or command.
+        /// 1 while a standby cannot be trusted, by cause: source, target, refusal, command, or age if it is only too old. Both sites have it.
         STANDBY_STUCK: Gauge = "coreline_standby_stuck",
         /// Time until the first certificate of a listener's chain or truststore expires, by listener.
         CERTIFICATE_LEFT: Gauge = "coreline_tls_certificate_left_seconds",

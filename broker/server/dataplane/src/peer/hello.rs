@@ -77,7 +77,8 @@ impl Hello {
         self.versions.1 >= 12
     }
 
-    /// True if the node tells when a change of settings takes records, and where a group goes on after an undelete.
+    /// True if the node tells when a change of settings takes records, and where a group goes on after an undelete. Such a node
+    /// also reads all that level 1 of `standby.version` allows.
     pub fn has_forecasts(&self) -> bool {
         self.versions.1 >= 13
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coreline_text::visible::harmless;
-use coreline_transfer::migrate::standby::are_kin;
+use coreline_transfer::standby::are_kin;
 use coreline_wire::TopicId;
 use coreline_wire::message::standby::is_fallback;
 

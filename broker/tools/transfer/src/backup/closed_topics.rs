@@ -1,8 +1,9 @@
 //! The topics that a backup cannot take as they are: those of an import, and those whose shrink has not moved the group offsets yet.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{ClosedTopic, Control, Purpose};
@@ -16,7 +17,7 @@ const HIDDEN: &str = "__shrink-";
 /// The chosen topics that are being imported, and so have acknowledged nothing; `None` if the user may not ask.
 /// It first waits for the shrinks that are in their last step, and fails if one of them stands still.
 pub(super) fn importing(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<Option<BTreeSet<String>>, ClientError> {
-    let deadline = Instant::now() + cluster.timeout();
+    let deadline = world::now() + cluster.timeout();
     loop {
         let mut closed = match cluster.import_control(&Control::List) {
             Err(ClientError::Unsupported { .. } | ClientError::Kafka { code: ErrorCode::UnsupportedVersion, .. }) => Vec::new(),
@@ -25,7 +26,7 @@ pub(super) fn importing(cluster: &mut Cluster, is_chosen: Filter<'_>) -> Result<
         };
         closed.retain(|topic| is_chosen(&topic.name));
         match closed.iter().find(|topic| is_exchanged(topic)) {
-            Some(topic) if Instant::now() >= deadline => return Err(stands_still(topic)),
+            Some(topic) if world::now() >= deadline => return Err(stands_still(topic)),
             Some(_) => pause(Duration::from_millis(100)),
             None => {
                 closed.retain(|topic| matches!(topic.state.purpose, Purpose::Import { .. }));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use coreline_client::batches::{Chunk, Position};
 use coreline_client::metadata::Topics;
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster, Partition};
 use coreline_reports::failure::Failure;
 use coreline_reports::interrupt;
@@ -222,7 +223,7 @@ impl<'a> Writer<'a> {
             meter: Meter::new("copied"),
             copied: 0,
             total: 0,
-            save_at: std::time::Instant::now(),
+            save_at: world::now(),
             manifest,
         })
     }
@@ -342,9 +343,9 @@ impl<'a> Writer<'a> {
     }
 
     fn copy(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
-        let mut moved_at = std::time::Instant::now();
+        let mut moved_at = world::now();
         while let Some((name, index)) = self.open.keys().next() {
-            if cluster.stop().is_raised() || moved_at.elapsed() > cluster.timeout() {
+            if cluster.stop().is_raised() || world::since(moved_at) > cluster.timeout() {
                 return Err(Failure::Failed(format!("the leader of topic '{name}' partition {index} returns no records")));
             }
             self.meter.show(self.copied, self.total);
@@ -357,7 +358,7 @@ impl<'a> Writer<'a> {
                 Ok(chunks) => chunks,
                 Err(error) => {
                     self.drop_deleted(cluster, error)?;
-                    moved_at = std::time::Instant::now();
+                    moved_at = world::now();
                     continue;
                 }
             };
@@ -367,9 +368,9 @@ impl<'a> Writer<'a> {
                 self.take(cluster, &chunk)?;
                 if self.packer.is_full() {
                     self.write_pack()?;
-                    (self.save_at <= std::time::Instant::now()).then(|| self.save()).transpose()?;
+                    (self.save_at <= world::now()).then(|| self.save()).transpose()?;
                 }
-                moved_at = std::time::Instant::now();
+                moved_at = world::now();
             }
         }
         Ok(())
@@ -459,9 +460,9 @@ impl<'a> Writer<'a> {
 
     /// Saves the progress, while the packs have all of it. A large manifest is saved seldom.
     fn save(&mut self) -> Result<(), Failure> {
-        let began = std::time::Instant::now();
+        let began = world::now();
         self.place.write(&manifest_name(self.manifest.number, PARTIAL), &[&manifest::seal(&self.manifest)], false)?;
-        self.save_at = began + (began.elapsed() * 10).min(Duration::from_secs(300));
+        self.save_at = began + (world::since(began) * 10).min(Duration::from_secs(300));
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use super::instant::Filter;
 use crate::groups::{self, Groups};
 use crate::topics::{self, Offsets};
 
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// After a batch that unpacks to more, all groups are read again.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
@@ -49,43 +49,40 @@ impl GroupOffsets {
             return Ok(());
         };
         let stable = ends(cluster, true)?;
-        let Some(written) = if_allowed(written_since(cluster, settled))? else {
+        let Some(written) =
+            if_allowed(ends(cluster, false).and_then(|ends| written_between(cluster, settled, &ends, Writers::Transactions)))?
+        else {
             self.settled = None;
             return self.refresh(cluster, is_wanted);
         };
         match written {
-            Some(written) => self.read_again(cluster, &written, is_wanted)?,
+            Some(written) => read_again(cluster, &mut self.groups, &written, is_wanted)?,
             None => self.groups = groups::read(cluster, is_wanted)?,
         }
         self.settled = Some(stable);
         Ok(())
     }
+}
 
-    /// The groups that transactions have written to since the offsets were read. `None` if that cannot be told.
-    pub(crate) fn written(&self, cluster: &mut Cluster) -> Result<Option<Written>, ClientError> {
-        self.settled.as_ref().map_or(Ok(None), |settled| written_since(cluster, settled))
+/// Renews these groups in one round trip.
+pub(crate) fn read_again(cluster: &mut Cluster, groups: &mut Groups, written: &Written, is_wanted: Filter<'_>) -> Result<(), ClientError> {
+    let mut fresh = Groups::new();
+    let partitions = written.iter().filter(|(_, names)| !names.is_empty()).map(|(partition, _)| partition.clone());
+    let by_leader = cluster.by_leader(&Vec::from_iter(partitions))?;
+    let make = |node, _| {
+        let names = by_leader[&node].iter().flat_map(|partition| &written[partition]);
+        let asked = names.map(|name| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None));
+        OffsetFetchRequest::default().with_groups(asked.collect())
+    };
+    for answer in cluster.call_each(&Vec::from_iter(by_leader.keys().copied()), make) {
+        groups::take_committed(answer?.groups, &mut fresh)?;
     }
-
-    /// Takes one round trip.
-    pub(crate) fn read_again(&mut self, cluster: &mut Cluster, written: &Written, is_wanted: Filter<'_>) -> Result<(), ClientError> {
-        let mut fresh = Groups::new();
-        let partitions = written.iter().filter(|(_, names)| !names.is_empty()).map(|(partition, _)| partition.clone());
-        let by_leader = cluster.by_leader(&Vec::from_iter(partitions))?;
-        let make = |node, _| {
-            let names = by_leader[&node].iter().flat_map(|partition| &written[partition]);
-            let asked = names.map(|name| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None));
-            OffsetFetchRequest::default().with_groups(asked.collect())
-        };
-        for answer in cluster.call_each(&Vec::from_iter(by_leader.keys().copied()), make) {
-            groups::take_committed(answer?.groups, &mut fresh)?;
-        }
-        groups::retain(&mut fresh, |_, topic, _, _| is_wanted(topic));
-        for name in written.values().flatten() {
-            self.groups.remove(name);
-        }
-        self.groups.extend(fresh);
-        Ok(())
+    groups::retain(&mut fresh, |_, topic, _, _| is_wanted(topic));
+    for name in written.values().flatten() {
+        groups.remove(name);
     }
+    groups.extend(fresh);
+    Ok(())
 }
 
 /// The last stable offsets, or the high watermarks. A cluster that has had no group has none.
@@ -96,9 +93,20 @@ fn ends(cluster: &mut Cluster, is_stable: bool) -> Result<Offsets, ClientError> 
     })
 }
 
-/// The groups that transactions have written to from these offsets on. `None` if not all records since then can be read.
-fn written_since(cluster: &mut Cluster, settled: &Offsets) -> Result<Option<Written>, ClientError> {
-    let ends = ends(cluster, false)?;
+/// Whose commits count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writers {
+    Transactions,
+    All,
+}
+
+/// The groups that were written to between these offsets. `None` if not all those records can be read.
+pub(crate) fn written_between(
+    cluster: &mut Cluster,
+    settled: &Offsets,
+    ends: &Offsets,
+    writers: Writers,
+) -> Result<Option<Written>, ClientError> {
     let mut reached: Offsets = ends.keys().map(|partition| (partition.clone(), settled.get(partition).copied().unwrap_or(0))).collect();
     let mut written = Written::new();
     loop {
@@ -113,7 +121,7 @@ fn written_since(cluster: &mut Cluster, settled: &Offsets) -> Result<Option<Writ
                 return Ok(None);
             }
             chunk.check()?;
-            let Some(names) = groups_in(&chunk.batches, chunk.offset, chunk.next_offset) else { return Ok(None) };
+            let Some(names) = groups_in(&chunk.batches, chunk.offset, chunk.next_offset, writers) else { return Ok(None) };
             has_moved |= chunk.next_offset > chunk.offset;
             reached.insert(chunk.partition.clone(), chunk.next_offset);
             written.entry(chunk.partition).or_default().extend(names);
@@ -124,8 +132,8 @@ fn written_since(cluster: &mut Cluster, settled: &Offsets) -> Result<Option<Writ
     }
 }
 
-/// The groups in the transactional batches for the offsets `from..to`. `None` if a record is missing or cannot be decoded.
-fn groups_in(batches: &[u8], from: i64, to: i64) -> Option<BTreeSet<String>> {
+/// The groups in the batches for the offsets `from..to`. `None` if a record is missing or cannot be decoded.
+fn groups_in(batches: &[u8], from: i64, to: i64, writers: Writers) -> Option<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     let mut reached = from;
     let mut scratch = Vec::new();
@@ -134,9 +142,13 @@ fn groups_in(batches: &[u8], from: i64, to: i64) -> Option<BTreeSet<String>> {
             return None;
         }
         reached = header.next_offset();
-        if header.attributes.is_transactional() && !header.attributes.is_control() {
+        if (writers == Writers::All || header.attributes.is_transactional()) && !header.attributes.is_control() {
             for record in validate::records(&header, &batches[at], UNPACKED_BYTES_MAX, &mut scratch).ok()? {
-                names.insert(group_of(record.ok()?.key?)?.to_owned());
+                // The other records are about members, and no transaction writes those.
+                match group_of(record.ok()?.key?) {
+                    None if header.attributes.is_transactional() => return None,
+                    group => names.extend(group.map(str::to_owned)),
+                }
             }
         }
     }
@@ -149,7 +161,7 @@ fn group_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(rest.get(..usize::from(u16::from_be_bytes([*high, *low])))?).ok()
 }
 
-fn if_allowed<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+pub(crate) fn if_allowed<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match result {
         Err(ClientError::Kafka { code: ErrorCode::TopicAuthorizationFailed, .. }) => Ok(None),
         result => result.map(Some),
@@ -161,6 +173,10 @@ mod tests {
     use coreline_wire::record::BatchBuilder;
 
     use super::*;
+
+    fn groups_in(batches: &[u8], from: i64, to: i64) -> Option<BTreeSet<String>> {
+        super::groups_in(batches, from, to, Writers::Transactions)
+    }
 
     fn commit(offset: i64, key: &[u8], is_transactional: bool) -> Vec<u8> {
         let plain = BatchBuilder::new().base_offset(offset);

@@ -14,6 +14,7 @@ use std::time::Duration;
 use coreline_client::metadata::{Topic, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::transactions::Transaction;
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster, Partition};
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Control, PAUSE_MS_MAX};
@@ -188,20 +189,25 @@ fn between_listings(cluster: &mut Cluster, prelude: &mut Prelude<'_>, is_paused:
 
 /// A transactional id that may have had markers written between two sorted listings. In a pause, none that begins can commit.
 fn may_have_ended<'a>(before: &[Transaction], after: &'a [Transaction], is_paused: bool) -> Option<&'a str> {
+    all_that_may_have_ended(before, after, is_paused).first().copied()
+}
+
+/// All such ids.
+pub(crate) fn all_that_may_have_ended<'a>(before: &[Transaction], after: &'a [Transaction], is_paused: bool) -> Vec<&'a str> {
     let key = |it: &Transaction| (it.producer_id, it.producer_epoch, it.last_started_ms, it.started_ms);
     let has_ended = |now: &&Transaction| match before.binary_search_by(|it| it.id.cmp(&now.id)).map(|at| &before[at]) {
         _ if now.state == "PrepareCommit" => true,
         Ok(was) if was.started_ms.is_some() || !is_paused => key(was) != key(now),
         _ => !is_paused,
     };
-    after.iter().find(has_ended).map(|it| it.id.as_str())
+    after.iter().filter(has_ended).map(|it| it.id.as_str()).collect()
 }
 
 /// Waits until the leaders' logs, as they are now, can be read to their ends. `acks=1` acknowledges records above the high watermark.
 pub(super) fn await_replication(cluster: &mut Cluster, is_wanted: Filter<'_>) -> Result<(), ClientError> {
     let mut ends = cluster.retry(|cluster| log_ends(cluster, is_wanted))?;
-    let deadline = std::time::Instant::now() + cluster.timeout();
-    while !ends.is_empty() && std::time::Instant::now() < deadline {
+    let deadline = world::now() + cluster.timeout();
+    while !ends.is_empty() && world::now() < deadline {
         match cluster.offsets_at(&Vec::from_iter(ends.keys().cloned()), LATEST, false) {
             Ok(readable) => ends.retain(|partition, end| readable.get(partition).is_some_and(|at| at.offset < *end)),
             Err(ClientError::NoTopic { topic }) => ends.retain(|partition, _| partition.0 != topic),

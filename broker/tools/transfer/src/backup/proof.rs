@@ -1,11 +1,12 @@
 //! Reads a stored log and its partition side by side, so that `comparison` can judge the gaps of the copy.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_client::batches::Position;
 use coreline_client::offsets::EARLIEST;
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_tier::pack;
 use coreline_wire::ErrorCode;
@@ -115,7 +116,7 @@ pub(super) fn prove(
 impl Live<'_> {
     /// The next batch, if it begins below this offset.
     fn next_below(&mut self, offset: i64) -> Result<Option<Batch>, Obstacle> {
-        let mut moved_at = Instant::now();
+        let mut moved_at = world::now();
         while self.fetched.is_empty() && self.position.offset < offset {
             if self.cluster.stop().is_raised() {
                 return Err(ClientError::Interrupted.into());
@@ -123,8 +124,8 @@ impl Live<'_> {
             let before = self.position.offset;
             self.fetch()?;
             if self.position.offset > before {
-                moved_at = Instant::now();
-            } else if moved_at.elapsed() > self.cluster.timeout() {
+                moved_at = world::now();
+            } else if world::since(moved_at) > self.cluster.timeout() {
                 let what = format!("the leader of {} returns no records", named(&self.position.partition));
                 return Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), None, what).into());
             } else {

@@ -14,12 +14,14 @@ use std::collections::BTreeMap;
 
 use coreline_client::configs::{self as rows, Resource};
 use coreline_client::groups::Listed;
+use coreline_client::many::Results;
 use coreline_client::metadata::Topics;
+use coreline_client::offsets::delete_request;
 use coreline_client::{ClientError, Cluster, To, text, topic_name};
 use coreline_wire::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteResponse};
 use serde::{Deserialize, Serialize};
 
 use self::finished_jobs::Finished;
@@ -27,6 +29,9 @@ use crate::AT_ONCE;
 
 /// About so many bytes of one group's offsets are written in one request. Its coordinator stores them as one batch.
 const WRITE_BYTES_MAX: usize = 256 << 10;
+/// The responses for so many offsets fit into the buffers of a socket, and a request counts as so many more.
+const OFFSETS_IN_FLIGHT: usize = 8_000;
+const OFFSETS_OF_A_REQUEST: usize = 8;
 /// What an offset takes in that batch beside its texts, with room to spare.
 const OFFSET_BYTES: usize = 128;
 
@@ -224,9 +229,84 @@ pub(crate) fn write_one(cluster: &mut Cluster, name: &str, group: &Group) -> Res
     group.pieces(name).iter().try_for_each(|piece| write(cluster, name, piece))
 }
 
+/// The same for many groups, with one round trip for most of them. Ends early if a coordinator does not answer.
+pub(crate) fn write_all(cluster: &mut Cluster, groups: &Groups) -> Results<()> {
+    let (bundles, singles) = bundles(groups);
+    let mut results = Vec::new();
+    for names in bundles {
+        results.extend(cluster.ask_each_coordinator(&names, |name| commit_request(name, &groups[name]), check_commit));
+        if is_cut_off(&results[results.len() - names.len()..]) {
+            return results;
+        }
+    }
+    for name in singles {
+        results.push(write_one(cluster, name, &groups[name]));
+        if is_cut_off(&results[results.len() - 1..]) {
+            break;
+        }
+    }
+    results
+}
+
+/// Removes these offsets, and the groups that have no others. A share group loses all that it has in their topics.
+pub(crate) fn remove_all(cluster: &mut Cluster, groups: &Groups) -> Results<()> {
+    let check = |name: &str, code| ClientError::check(code, None, || format!("cannot delete offsets of group '{name}'"));
+    let partitions =
+        |name: &str| Vec::from_iter(groups[name].topics.iter().flat_map(|(topic, all)| all.keys().map(|index| (topic.clone(), *index))));
+    let read = |name: &str, answer: OffsetDeleteResponse| {
+        let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code).chain([answer.error_code]);
+        codes.try_for_each(|code| if code == ErrorCode::GroupIdNotFound.code() { Ok(()) } else { check(name, code) })
+    };
+    let ((bundles, singles), mut results) = (bundles(groups), Vec::new());
+    for names in bundles.into_iter().chain(singles.iter().filter(|name| !groups[**name].is_share).map(|name| vec![*name])) {
+        results.extend(cluster.ask_each_coordinator(&names, |name| delete_request(name, &partitions(name)), read));
+    }
+    for name in singles.into_iter().filter(|name| groups[*name].is_share) {
+        results.push(
+            cluster
+                .delete_share_offsets(name, &partitions(name))
+                .and_then(|codes| codes.values().try_for_each(|code| check(name, code.code()))),
+        );
+    }
+    if !groups.is_empty() && !is_cut_off(&results) {
+        // An empty group that stays, because it has members or the user lacks the right, does no harm.
+        let empty = stored(cluster, |_| true)
+            .map(|left| Vec::from_iter(groups.keys().filter(|name| !left.contains_key(*name)).map(String::as_str)));
+        results.push(
+            empty.and_then(|empty| empty.chunks(AT_ONCE).flat_map(|some| cluster.delete_groups(some)).try_for_each(|code| code.map(drop))),
+        );
+    }
+    results
+}
+
+fn is_cut_off(results: &[Result<(), ClientError>]) -> bool {
+    results.iter().any(|result| result.as_ref().is_err_and(ClientError::is_retriable))
+}
+
+/// The names of small consumer groups in bundles that can be in flight together, and those of the others.
+fn bundles(groups: &Groups) -> (Vec<Vec<&str>>, Vec<&str>) {
+    let (mut bundles, mut singles, mut room) = (Vec::<Vec<&str>>::new(), Vec::new(), 0);
+    for (name, group) in groups {
+        let offsets = group.offsets().count() + OFFSETS_OF_A_REQUEST;
+        if group.is_share || offsets > OFFSETS_IN_FLIGHT || group.pieces(name).len() != 1 {
+            singles.push(name.as_str());
+            continue;
+        }
+        if offsets > room {
+            bundles.push(Vec::new());
+            room = OFFSETS_IN_FLIGHT;
+        }
+        room -= offsets;
+        bundles.last_mut().expect("the first group finds no room, and begins a bundle").push(name);
+    }
+    (bundles, singles)
+}
+
 fn write_committed(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
-    let (to, id) = (To::Coordinator(name.to_owned()), GroupId(text(name)));
-    let check = |code| ClientError::check(code, None, || format!("cannot set the offsets of group '{name}'"));
+    cluster.ask(&To::Coordinator(name.to_owned()), |_| commit_request(name, group), |answer| check_commit(name, answer))
+}
+
+fn commit_request(name: &str, group: &Group) -> OffsetCommitRequest {
     let partition = |(index, at): (&i32, &Offset)| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(*index)
@@ -237,8 +317,12 @@ fn write_committed(cluster: &mut Cluster, name: &str, group: &Group) -> Result<(
     let topics = group.topics.iter().map(|(topic, offsets)| {
         OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(offsets.iter().map(partition).collect())
     });
-    let request = OffsetCommitRequest::default().with_group_id(id).with_generation_id_or_member_epoch(-1).with_topics(topics.collect());
-    cluster.ask(&to, |_| request.clone(), |answer| answer.topics.iter().flat_map(|t| &t.partitions).try_for_each(|p| check(p.error_code)))
+    OffsetCommitRequest::default().with_group_id(GroupId(text(name))).with_generation_id_or_member_epoch(-1).with_topics(topics.collect())
+}
+
+fn check_commit(name: &str, answer: OffsetCommitResponse) -> Result<(), ClientError> {
+    let check = |code| ClientError::check(code, None, || format!("cannot set the offsets of group '{name}'"));
+    answer.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|p| check(p.error_code))
 }
 
 #[cfg(test)]

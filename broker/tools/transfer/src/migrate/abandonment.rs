@@ -13,11 +13,11 @@ use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Part, Producers, Run};
 
 use super::ledger::Ledger;
-use super::memo::{self, Memo};
 use super::registry::Follower;
 use super::survey::{self, LABEL};
-use super::trouble::{OnSide, Outcome, Trouble};
 use super::{Options, Reporter, conclude, cutover, fence, plan, protection};
+use crate::copy::memo::{self, Memo};
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::import::{self, Ending, Importer};
 use crate::rules::changes::{self, RuleChange};
 use crate::rules::marks::Marks;
@@ -25,7 +25,7 @@ use crate::rules::wave;
 use crate::selection::Selection;
 use crate::{checks, rules, topics};
 
-pub(super) fn run(
+pub(crate) fn run(
     args: &Options,
     selection: &Selection,
     from: &Settings,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use coreline_client::metadata::Topics;
 use coreline_client::offsets::LATEST;
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster, To, named, text};
 use coreline_text::figures::count;
 use coreline_text::visible::harmless;
@@ -14,10 +15,11 @@ use coreline_wire::message::import::{Control, Part};
 use kafka_protocol::messages::ListTransactionsRequest;
 
 use super::migration::{Migration, TICK};
-use super::survey::{Clusters, Survey};
-use super::trouble::{OnSide, Outcome, Trouble};
+use super::survey::Survey;
 use super::verify::Verifier;
 use super::{Options, Reporter, conclude, fence, plan, protection, users};
+use crate::copy::clusters::Clusters;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::groups::{Groups, open_offsets, queues};
 use crate::import::Importer;
 use crate::pause;
@@ -47,11 +49,11 @@ struct Cutover<'a> {
     awaited: String,
 }
 
-pub(super) fn run(migration: Migration<'_>, out: &mut dyn Reporter) -> Outcome<()> {
+pub(crate) fn run(migration: Migration<'_>, out: &mut dyn Reporter) -> Outcome<()> {
     let (args, verifier, standing) = (migration.args, Verifier::default(), Standing::default());
-    let mut cutover = Cutover { migration, verifier, fenced: Vec::new(), standing, since: Instant::now(), awaited: String::new() };
+    let mut cutover = Cutover { migration, verifier, fenced: Vec::new(), standing, since: world::now(), awaited: String::new() };
     cutover.approach()?;
-    let began = Instant::now();
+    let began = world::now();
     let end_import =
         |migration: &mut Migration<'_>| migration.registry.iter().try_for_each(|registry| registry.end(&mut migration.clusters.target));
     let finished = cutover.finish().and_then(|()| cutover.migration.persist(end_import));
@@ -69,7 +71,7 @@ pub(super) fn run(migration: Migration<'_>, out: &mut dyn Reporter) -> Outcome<(
     })?;
     let Migration { mut clusters, survey, copier, bulletin, .. } = migration;
     drop((copier, bulletin));
-    let (topics, seconds) = (count(survey.copied.len(), "topic"), began.elapsed().as_secs_f32());
+    let (topics, seconds) = (count(survey.copied.len(), "topic"), world::since(began).as_secs_f32());
     let printed = conclude(out, "open", &survey.names(), &format!("cut over in {seconds:.1} s: the target now serves {topics}"));
     let switched = switch(args);
     drop_ledger(&mut clusters, &survey);
@@ -130,7 +132,7 @@ impl Cutover<'_> {
             note!("caught up; stop the source's producers and consumers now");
         }
         args.fence_command.iter().try_for_each(|command| fence::shell("--fence-command", command))?;
-        let (began, limit) = (Instant::now(), args.cutover_timeout.or(has_fence.then_some(FENCED_MAX)));
+        let (began, limit) = (world::now(), args.cutover_timeout.or(has_fence.then_some(FENCED_MAX)));
         loop {
             let round = self.round();
             if let Err(Trouble::Passing(why)) = &round {
@@ -139,7 +141,7 @@ impl Cutover<'_> {
             if self.migration.attempt(|_| round)? == Some(true) {
                 return Ok(());
             }
-            if limit.is_some_and(|limit| began.elapsed() > limit.saturating_add(args.quiet_time)) {
+            if limit.is_some_and(|limit| world::since(began) > limit.saturating_add(args.quiet_time)) {
                 return Err(Trouble::failed(format!("the cutover was given up, and the topics stay locked: {}", self.awaited)));
             }
             self.migration.meter.say(&format!("the cutover waits: {}", self.awaited));
@@ -161,7 +163,7 @@ impl Cutover<'_> {
         migration.producers = plan::producers(migration.args, &mut migration.clusters.source)?;
         migration.announce(&migration.survey.copied.clone())?;
         migration.write_groups(self.standing.groups.clone(), true)?;
-        migration.sync_settings()?;
+        migration.sync_settings(&migration.survey.names())?;
         // The source is at rest, so this has every id that its records carry.
         migration.sync_schemas(true)?;
         migration.check_whole()?;
@@ -201,9 +203,9 @@ impl Cutover<'_> {
         let moved = (standing != self.standing).then(|| standing.change_from(&self.standing));
         self.standing = standing;
         let Some(why) = transaction.or(moved).or(open).or_else(|| migration.survey.out_of_sync()) else {
-            return Ok(self.since.elapsed() >= migration.args.quiet_time);
+            return Ok(world::since(self.since) >= migration.args.quiet_time);
         };
-        (self.since, self.awaited) = (Instant::now(), why);
+        (self.since, self.awaited) = (world::now(), why);
         Ok(false)
     }
 
@@ -243,14 +245,14 @@ impl Standing {
 }
 
 /// Whether the copy reaches the source's present log ends within `--max-lag`.
-pub(super) fn is_close_behind(migration: &mut Migration<'_>) -> Outcome<bool> {
+pub(crate) fn is_close_behind(migration: &mut Migration<'_>) -> Outcome<bool> {
     let mut ends = offsets(&mut migration.clusters.source, &partitions(&migration.survey.copied), LATEST, false).on_source()?;
-    let began = Instant::now();
+    let began = world::now();
     loop {
         migration.check_whole()?;
         migration.heed_copier()?;
         ends.retain(|partition, end| migration.copier.board().tracks.get(partition).and_then(|track| track.position()) < Some(*end));
-        if ends.is_empty() || began.elapsed() >= migration.args.max_lag {
+        if ends.is_empty() || world::since(began) >= migration.args.max_lag {
             return Ok(ends.is_empty());
         }
         pause(TICK);
@@ -284,7 +286,7 @@ fn unfinished_transaction(source: &mut Cluster, survey: &Survey) -> Result<Optio
     Ok(groups.first().map(|group| format!("group '{group}' has offsets in an open transaction")))
 }
 
-pub(super) fn switch(args: &Options) -> Outcome<()> {
+pub(crate) fn switch(args: &Options) -> Outcome<()> {
     let switched = args.switch_command.iter().try_for_each(|command| fence::shell("--switch-command", command));
     switched.inspect_err(|_| note!("the topics are open all the same: send the clients to the target"))
 }
@@ -294,7 +296,7 @@ fn watch(clusters: &mut Clusters, ends: &Offsets, time: Duration) -> Outcome<()>
     if !time.is_zero() {
         note!("watching the source for late writes for {} s", time.as_secs_f32());
     }
-    let began = Instant::now();
+    let began = world::now();
     clusters.source.set_timeout(clusters.source.timeout().min(Duration::from_secs(5)));
     loop {
         clusters.go_on()?;
@@ -303,7 +305,7 @@ fn watch(clusters: &mut Clusters, ends: &Offsets, time: Duration) -> Outcome<()>
                 late.iter().for_each(|what| note!("{}", harmless(what)));
                 return Err(Trouble::failed("the source was written to after the cutover, and the target lacks these records"));
             }
-            _ if began.elapsed() < time => pause(5 * TICK),
+            _ if world::since(began) < time => pause(5 * TICK),
             Ok(_) => return Ok(()),
             // It may well have been shut down.
             Err(trouble) => {
@@ -323,7 +325,7 @@ fn late_writes(clusters: &mut Clusters, ends: &Offsets) -> Outcome<Vec<String>> 
 }
 
 /// Finishes for a command that ended after it had opened the topics. The copy ends where the target's own leader epochs begin.
-pub(super) fn after_the_fact(args: &Options, clusters: &mut Clusters, survey: &Survey, out: &mut dyn Reporter) -> Outcome<()> {
+pub(crate) fn after_the_fact(args: &Options, clusters: &mut Clusters, survey: &Survey, out: &mut dyn Reporter) -> Outcome<()> {
     let names = Vec::from_iter(survey.opened.iter().map(|topic| topic.name.clone()));
     let served = [&names[..], &survey.replaced].concat();
     conclude(out, "open", &served, &format!("already cut over: the target serves {}", count(served.len(), "topic")))?;

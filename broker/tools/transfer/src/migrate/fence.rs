@@ -12,8 +12,8 @@ use coreline_text::figures::count;
 use coreline_wire::acl::{Acl, EVERYBODY, Operation, Permission, ResourceType};
 
 use super::survey::Survey;
-use super::trouble::{OnSide, Outcome, Trouble};
 use super::{Options, Reporter, conclude, lockout};
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::rules::protection::Guard;
 use crate::selection::Selection;
 use crate::{checks, rules, some_of};
@@ -25,7 +25,7 @@ fn denial(principal: &str, topic: &str) -> Acl {
 }
 
 /// The source's own rules.
-pub(super) fn without_fence(mut acls: BTreeSet<Acl>) -> BTreeSet<Acl> {
+pub(crate) fn without_fence(mut acls: BTreeSet<Acl>) -> BTreeSet<Acl> {
     for twin in Vec::from_iter(acls.iter().filter(|acl| acl.principal == TWIN).cloned()) {
         acls.remove(&denial(EVERYBODY, &twin.name));
         acls.remove(&twin);
@@ -34,7 +34,7 @@ pub(super) fn without_fence(mut acls: BTreeSet<Acl>) -> BTreeSet<Acl> {
 }
 
 /// Why the ACL fence cannot be used, as far as that shows before it is set.
-pub(super) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String]) -> Outcome<Option<String>> {
+pub(crate) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String]) -> Outcome<Option<String>> {
     let needs_acls = "--fence acl needs a source that enforces ACLs and lists them; use --fence-command, or stop the clients";
     let acls = match rules::acls(source) {
         Err(error) if rules::is_not_offered(&error) => None,
@@ -47,7 +47,7 @@ pub(super) fn obstacle(source: &mut Cluster, from: &Settings, topics: &[String])
 }
 
 /// Denies writes to those of the topics that still allow them.
-pub(super) fn set_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+pub(crate) fn set_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
     let present = rules::acls(source).on_source()?.unwrap_or_default();
     let open = topics.iter().filter(|topic| !present.contains(&denial(EVERYBODY, topic)));
     for principal in [TWIN, EVERYBODY] {
@@ -59,7 +59,7 @@ pub(super) fn set_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
 }
 
 /// Removes a fence that an earlier command may have left. A source that does not list its ACLs never gets one.
-pub(super) fn lift_leftovers(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
+pub(crate) fn lift_leftovers(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
     match rules::acls(source) {
         Err(error) if rules::is_not_offered(&error) => Ok(()),
         _ => lift_acls(source, topics),
@@ -78,7 +78,7 @@ fn lift_acls(source: &mut Cluster, topics: &[String]) -> Outcome<()> {
 }
 
 /// `--unfence`, which needs no target.
-pub(super) fn unfence(args: &Options, selection: &Selection, from: Settings, out: &mut dyn Reporter) -> Outcome<()> {
+pub(crate) fn unfence(args: &Options, selection: &Selection, from: Settings, out: &mut dyn Reporter) -> Outcome<()> {
     let mut source = Cluster::connect(from).on_source()?;
     let fenced = fenced(&mut source, |topic| selection.has(topic)).on_source()?;
     let topics = format!("{} on the source: {}", count(fenced.len(), "topic"), some_of(&fenced));
@@ -94,7 +94,7 @@ pub(super) fn unfence(args: &Options, selection: &Selection, from: Settings, out
 }
 
 /// Says so if the target, as a former source, still denies writes to topics that are coming back.
-pub(super) fn leftover(target: &mut Cluster, survey: &Survey) -> Outcome<Option<String>> {
+pub(crate) fn leftover(target: &mut Cluster, survey: &Survey) -> Outcome<Option<String>> {
     let fenced = fenced(target, |topic| survey.copies(topic)).on_target()?;
     let next = "before the cutover, run `coreline migrate --unfence` with the target as --from";
     Ok((!fenced.is_empty()).then(|| format!("the fence of an earlier cutover denies writes to {} on the target; {next}", some_of(&fenced))))
@@ -115,7 +115,7 @@ fn remove(source: &mut Cluster, fenced: &[String]) -> Outcome<()> {
 }
 
 /// Lets the clients in again, also after Ctrl-C. Says what is left to the operator.
-pub(super) fn lift(args: &Options, from: &Settings, topics: &[String]) {
+pub(crate) fn lift(args: &Options, from: &Settings, topics: &[String]) {
     let by_command = match (&args.fence_command, &args.unfence_command) {
         (_, Some(command)) => shell("--unfence-command", command),
         (Some(_), None) => Err(Trouble::failed("undo your --fence-command")),
@@ -129,7 +129,7 @@ pub(super) fn lift(args: &Options, from: &Settings, topics: &[String]) {
 }
 
 /// Runs the command of an option. Its output goes to standard error.
-pub(super) fn shell(option: &str, command: &str) -> Outcome<()> {
+pub(crate) fn shell(option: &str, command: &str) -> Outcome<()> {
     note!("running {option}");
     match Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(std::io::stderr()).status() {
         Ok(status) if status.success() => Ok(()),

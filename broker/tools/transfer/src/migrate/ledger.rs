@@ -11,8 +11,8 @@ use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers, TEXT_BYTES_MAX};
 use coreline_wire::record::crc32c::crc32c;
 
-use super::memo::Memo;
-use super::trouble::{OnSide, Outcome, Trouble};
+use crate::copy::memo::Memo;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::rules::marks::Marks;
 
 /// The topic holds no records. It has replicas so that a node that is down does not leave a partition offline.
@@ -20,19 +20,19 @@ const REPLICAS_MAX: usize = 3;
 
 /// The ledger of one source, and the topics of the target as that source's migration sees them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     label: String,
     replicas: usize,
     topic: Option<ClosedTopic>,
     /// The closed copies of all waves.
-    pub(super) copies: Vec<ClosedTopic>,
+    pub(crate) copies: Vec<ClosedTopic>,
     /// All other topics. One that is being shrunk has clients too.
-    pub(super) open_topics: BTreeSet<String>,
+    pub(crate) open_topics: BTreeSet<String>,
 }
 
 impl Ledger {
     /// `closed` are all closed topics of the target.
-    pub(super) fn new(label: &str, target: &Metadata, closed: &[ClosedTopic]) -> Ledger {
+    pub(crate) fn new(label: &str, target: &Metadata, closed: &[ClosedTopic]) -> Ledger {
         let copies = Vec::from_iter(closed.iter().filter(|topic| topic.state.source == label).cloned());
         let copied: BTreeSet<_> = copies.iter().map(|copy| &copy.name).collect();
         let open = target.topics.iter().filter(|topic| !topic.internal && !copied.contains(&topic.name));
@@ -49,16 +49,16 @@ impl Ledger {
         }
     }
 
-    pub(super) fn topic_name(&self) -> String {
+    pub(crate) fn topic_name(&self) -> String {
         name(&self.label)
     }
 
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.topic.is_some()
     }
 
     /// `None` until the first marks are saved.
-    pub(super) fn stored(&self) -> Outcome<Option<Marks>> {
+    pub(crate) fn stored(&self) -> Outcome<Option<Marks>> {
         let Some(topic) = self.topic.as_ref().filter(|topic| !topic.state.note.is_empty()) else { return Ok(None) };
         let damaged = |error| {
             let next = "use the release that wrote them, or delete that topic to go on without them";
@@ -68,25 +68,25 @@ impl Ledger {
     }
 
     /// The stored marks, or the first ones. `had_imports` tells whether anything was imported before this command.
-    pub(super) fn marks(&self, had_imports: bool) -> Outcome<Marks> {
+    pub(crate) fn marks(&self, had_imports: bool) -> Outcome<Marks> {
         let added = self.copies.iter().flat_map(|copy| Memo::of(copy).rules);
         Ok(self.stored()?.unwrap_or_else(|| Marks::first(added, had_imports && !self.open_topics.is_empty())))
     }
 
     /// Asks whether the ledger can be made. Returns whether the target has ever had an import.
-    pub(super) fn probe(&self, target: &mut Cluster) -> Outcome<bool> {
+    pub(crate) fn probe(&self, target: &mut Cluster) -> Outcome<bool> {
         // Runs are numbered from 1.
         Ok(self.begin(target, true)?.state.run > 1)
     }
 
     /// Creates the ledger or takes it over, and reads its present note.
-    pub(super) fn take(&mut self, target: &mut Cluster) -> Outcome<()> {
+    pub(crate) fn take(&mut self, target: &mut Cluster) -> Outcome<()> {
         self.topic = Some(self.begin(target, false)?);
         Ok(())
     }
 
     /// Follows [`Ledger::take`].
-    pub(super) fn save(&mut self, target: &mut Cluster, marks: &Marks) -> Outcome<()> {
+    pub(crate) fn save(&mut self, target: &mut Cluster, marks: &Marks) -> Outcome<()> {
         let note = fitting_note(marks)?;
         let topic = self.topic.as_mut().expect("the ledger is taken before it is saved");
         if topic.state.note != note {
@@ -96,7 +96,7 @@ impl Ledger {
         Ok(())
     }
 
-    pub(super) fn delete(&mut self, target: &mut Cluster) -> Outcome<()> {
+    pub(crate) fn delete(&mut self, target: &mut Cluster) -> Outcome<()> {
         if self.exists() {
             let topic = self.begin(target, false)?;
             unless_taken(target.import_control(&Control::Cancel { run: topic.state.run, topics: vec![topic.id] }))?;
@@ -116,7 +116,7 @@ impl Ledger {
 }
 
 /// Fails for more marks than a note holds.
-pub(super) fn fitting_note(marks: &Marks) -> Outcome<String> {
+pub(crate) fn fitting_note(marks: &Marks) -> Outcome<String> {
     let note = marks.note();
     if note.len() > TEXT_BYTES_MAX {
         let what = format!("the marks of {} ACLs, quotas and group configs and of {} topics", marks.rules.len(), marks.moved.len());

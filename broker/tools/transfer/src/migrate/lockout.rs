@@ -23,7 +23,7 @@ const SUPER_USERS: &str = "super.users";
 type Setting = Option<String>;
 
 /// Why the fence must not be set. The user can read all these topics now.
-pub(super) fn obstacle(
+pub(crate) fn obstacle(
     source: &mut Cluster,
     from: &Settings,
     acls: BTreeSet<Acl>,

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_client::world;
 use coreline_client::{Partition, named};
 use coreline_reports::meter::Meter;
 use coreline_reports::now_ms;
@@ -12,34 +13,35 @@ use coreline_text::visible::harmless;
 use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{Begin, Producers, Run};
 
-use super::bulletin::Bulletin;
-use super::copier::Copier;
-use super::memo::{self, Memo};
 use super::mirror::Mirror;
 use super::registry::Follower;
-use super::standby::upkeep::{self, Upkeep};
-use super::survey::{Clusters, Survey, start_over};
-use super::track::Track;
-use super::trouble::{OnSide, Outcome, Trouble};
+use super::survey::{Survey, start_over};
 use super::{Options, fence, plan};
-use crate::attendant::Attendant;
+use crate::attendant::attend;
+use crate::copy::bulletin::Bulletin;
+use crate::copy::clusters::Clusters;
+use crate::copy::copier::Copier;
+use crate::copy::memo::{self, Memo};
+use crate::copy::track::Track;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
+use crate::ticker::Ticker;
 use crate::topics::{offsets, partitions};
 use crate::{checks, pause};
 
 /// Time between two looks at the board.
-pub(super) const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// A command that is meant to end gives up after so many `--timeout`s with errors and without progress.
 const TIMEOUTS_MAX: u32 = 10;
 /// Most sentences that are remembered in order to print each once.
 const SAID_MAX: usize = 10_000;
 
 /// What the main thread does again and again, with the seconds in between.
-pub(super) type Chore = (u64, fn(&mut Migration<'_>) -> Outcome<()>);
+type Chore = (u64, fn(&mut Migration<'_>) -> Outcome<()>);
 
 const CHORES: &[Chore] = &[
     (1, |migration| migration.sync_topics()),
     (30, |migration| migration.measure()),
-    (5, |migration| migration.sync_settings()),
+    (5, |migration| migration.sync_settings(&migration.survey.names())),
     (5, |migration| migration.sync_rules(false).map(drop)),
     (2, |migration| migration.sync_groups()),
     (5, |migration| migration.sync_due_schemas()),
@@ -47,85 +49,85 @@ const CHORES: &[Chore] = &[
 ];
 
 /// See the module documentation.
-pub(super) struct Migration<'a> {
-    pub(super) args: &'a Options,
-    pub(super) clusters: Clusters,
-    pub(super) survey: Survey,
-    pub(super) run: Run,
-    pub(super) producers: Producers,
-    pub(super) copier: Copier,
-    pub(super) bulletin: Bulletin,
-    pub(super) mirror: Mirror,
-    pub(super) registry: Option<Follower>,
-    pub(super) meter: Meter,
+pub(crate) struct Migration<'a> {
+    pub(crate) args: &'a Options,
+    pub(crate) clusters: Clusters,
+    pub(crate) survey: Survey,
+    pub(crate) run: Run,
+    pub(crate) producers: Producers,
+    pub(crate) copier: Copier,
+    pub(crate) bulletin: Bulletin,
+    pub(crate) mirror: Mirror,
+    pub(crate) registry: Option<Follower>,
+    pub(crate) meter: Meter,
     /// The source's leader epochs as the target knows them, for each topic of this run.
-    pub(super) epochs: BTreeMap<String, Vec<i32>>,
+    pub(crate) epochs: BTreeMap<String, Vec<i32>>,
     /// Bytes, log start and log end on the source.
     extents: BTreeMap<Partition, (u64, i64, i64)>,
     /// Each chore, and when it is due.
     chores: Vec<(Instant, Chore)>,
-    /// `None` unless the target is a standby.
-    pub(super) standby: Option<Upkeep>,
+    /// The operator's next step for a topic whose copy cannot go on.
+    pub(crate) remedy: fn(&str) -> String,
+    /// Why the target refuses these topics.
+    pub(crate) declined: BTreeMap<String, String>,
     /// The first and the last error since the last progress.
     outage: Option<(Instant, Instant)>,
     /// The sum of the copy's log ends at the last look.
     copied_offsets: i64,
     /// How often each topic was copied anew.
-    pub(super) tries: BTreeMap<String, u32>,
+    pub(crate) tries: BTreeMap<String, u32>,
     said: BTreeSet<String>,
     /// `None` until the run has begun.
-    attendant: Option<Attendant>,
+    attendant: Option<Ticker>,
     /// The command is ending in good order.
-    pub(super) is_resting: bool,
+    pub(crate) is_resting: bool,
 }
 
 impl<'a> Migration<'a> {
     /// Takes the topics over from any earlier command, and starts to copy.
-    pub(super) fn begin(
-        args: &'a Options,
-        mut clusters: Clusters,
-        survey: Survey,
-        had_imports: bool,
-        standby: Option<Upkeep>,
-    ) -> Outcome<Migration<'a>> {
-        let copier = Copier::default();
+    pub(crate) fn begin(args: &'a Options, clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
         let earlier: Option<Vec<_>> = survey.copied.iter().map(|topic| survey.closed.get(&topic.name)).collect();
-        let copied_ms = standby.as_ref().map(Upkeep::copied_ms).or_else(|| memo::copied_ms(&survey.ledger.copies, earlier?));
-        copier.board().progress.copied_ms = copied_ms.unwrap_or(0);
-        let chores = if standby.is_some() { upkeep::CHORES } else { CHORES };
-        let mut migration = Migration {
+        let copied_ms = earlier.and_then(|earlier| memo::copied_ms(&survey.ledger.copies, earlier));
+        let mut migration = Migration::new(args, clusters, survey, had_imports)?;
+        migration.copier.board().progress.copied_ms = copied_ms.unwrap_or(0);
+        migration.persist(Migration::sync_topics)?;
+        if !args.cutover {
+            fence::lift_leftovers(&mut migration.clusters.source, &migration.survey.names())?;
+        }
+        Ok(migration)
+    }
+
+    /// Copies nothing until it [takes a survey](Migration::take_survey).
+    pub(crate) fn new(args: &'a Options, mut clusters: Clusters, survey: Survey, had_imports: bool) -> Outcome<Migration<'a>> {
+        let copier = Copier::default();
+        copier.board().rate = args.rate;
+        Ok(Migration {
             args,
             producers: plan::producers(args, &mut clusters.source)?,
-            bulletin: Bulletin::start(&clusters.target, copier.looker()),
+            bulletin: Bulletin::start(&clusters.target, copier.looker())?,
             mirror: Mirror::new(&mut clusters, had_imports)?,
             clusters,
             survey,
-            run: standby.as_ref().map_or(0, Upkeep::run),
-            standby,
+            run: 0,
+            remedy: start_over,
+            declined: BTreeMap::new(),
             copier,
             registry: None,
             meter: Meter::new("copied"),
             epochs: BTreeMap::new(),
             extents: BTreeMap::new(),
-            chores: chores.iter().map(|chore| (Instant::now(), *chore)).collect(),
+            chores: CHORES.iter().map(|chore| (world::now(), *chore)).collect(),
             outage: None,
             copied_offsets: 0,
             tries: BTreeMap::new(),
             said: BTreeSet::new(),
             attendant: None,
             is_resting: false,
-        };
-        migration.copier.board().rate = args.rate;
-        *migration.bulletin.carrier() = migration.standby.as_ref().map(|upkeep| upkeep.carrier(migration.mirror.has_rights));
-        migration.persist(Migration::sync_topics)?;
-        if !args.cutover && migration.standby.is_none() {
-            fence::lift_leftovers(&mut migration.clusters.source, &migration.survey.names())?;
-        }
-        Ok(migration)
+        })
     }
 
     /// Follows until Ctrl-C, or with `--once` until the copy has what the source had at the call.
-    pub(super) fn follow(&mut self) -> Outcome<()> {
+    pub(crate) fn follow(&mut self) -> Outcome<()> {
         let began_ms = now_ms();
         while !self.args.once || self.caught_up_ms() < began_ms {
             self.tick()?;
@@ -136,7 +138,7 @@ impl<'a> Migration<'a> {
     }
 
     /// Tells the target that the copies wait for the next command. Otherwise its health reports them as abandoned.
-    pub(super) fn rest(&mut self) -> Outcome<()> {
+    pub(crate) fn rest(&mut self) -> Outcome<()> {
         self.is_resting = true;
         // After Ctrl-C, this request gets a few seconds.
         self.clusters.from.stop.finish_first();
@@ -144,11 +146,11 @@ impl<'a> Migration<'a> {
     }
 
     /// Does what is due, shows the progress and waits a moment.
-    pub(super) fn tick(&mut self) -> Outcome<()> {
+    pub(crate) fn tick(&mut self) -> Outcome<()> {
         for (place, (due, (seconds, chore))) in self.chores.clone().into_iter().enumerate() {
-            if due <= Instant::now() {
+            if due <= world::now() {
                 let seconds = if self.attempt(chore)?.is_some() { seconds } else { 1 };
-                self.chores[place].0 = Instant::now() + Duration::from_secs(seconds);
+                self.chores[place].0 = world::now() + Duration::from_secs(seconds);
                 self.show_progress();
             }
         }
@@ -159,23 +161,29 @@ impl<'a> Migration<'a> {
     }
 
     /// Reports what the copying threads have met.
-    pub(super) fn heed_copier(&mut self) -> Outcome<()> {
+    pub(crate) fn heed_copier(&mut self) -> Outcome<()> {
         let obstacles = self.obstacles();
-        self.copier.board().progress.obstacle = obstacles.first().cloned().or_else(|| self.standby.as_ref()?.stale_point());
+        self.copier.board().progress.obstacle = obstacles.first().cloned();
         obstacles.into_iter().for_each(|why| self.say_once(why));
         self.attempt(|migration| migration.copier.board().trouble.take().map_or(Ok(()), Err)).map(drop)
     }
 
     /// Runs a step; `None` after an error that may pass.
-    pub(super) fn attempt<T>(&mut self, step: impl FnOnce(&mut Self) -> Outcome<T>) -> Outcome<Option<T>> {
+    pub(crate) fn attempt<T>(&mut self, step: impl FnOnce(&mut Self) -> Outcome<T>) -> Outcome<Option<T>> {
         self.clusters.go_on()?;
-        let why = match step(self) {
+        let outcome = step(self);
+        self.endure(outcome)
+    }
+
+    /// The same for a step that has run.
+    pub(crate) fn endure<T>(&mut self, outcome: Outcome<T>) -> Outcome<Option<T>> {
+        let why = match outcome {
             Err(Trouble::Passing(why)) => why,
             other => return other.map(Some),
         };
         self.clusters.go_on()?;
         self.copier.board().progress.fail(&why, now_ms());
-        let (now, timeout) = (Instant::now(), self.clusters.target.timeout());
+        let (now, timeout) = (world::now(), self.clusters.target.timeout());
         let since = self.outage.filter(|(_, last)| now - *last < 3 * timeout).map_or(now, |(first, _)| first);
         self.outage = Some((since, now));
         if (self.args.once || self.args.cutover) && now - since > TIMEOUTS_MAX * timeout {
@@ -189,7 +197,7 @@ impl<'a> Migration<'a> {
     }
 
     /// Repeats a step until its errors have passed.
-    pub(super) fn persist<T>(&mut self, mut step: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
+    pub(crate) fn persist<T>(&mut self, mut step: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
         loop {
             match self.attempt(&mut step)? {
                 Some(result) => return Ok(result),
@@ -198,7 +206,7 @@ impl<'a> Migration<'a> {
         }
     }
 
-    pub(super) fn say_once(&mut self, sentence: String) {
+    pub(crate) fn say_once(&mut self, sentence: String) {
         if self.said.len() < SAID_MAX && !self.said.contains(&sentence) {
             self.meter.end();
             note!("{}", harmless(&sentence));
@@ -210,15 +218,18 @@ impl<'a> Migration<'a> {
     fn obstacles(&self) -> Vec<String> {
         let board = self.copier.board();
         let stopped = board.tracks.iter().filter_map(|(partition, track)| {
-            let next = || if self.standby.is_some() { "run `coreline standby rejoin`".to_owned() } else { start_over(&partition.0) };
-            track.stopped.as_ref().map(|why| format!("{} is stopped: {why}; {}", named(partition), next()))
+            track.stopped.as_ref().map(|why| format!("{} is stopped: {why}; {}", named(partition), (self.remedy)(&partition.0)))
         });
         let schemas = self.registry.iter().filter(|registry| !registry.is_whole).map(|_| "not all schemas can be copied".to_owned());
-        stopped.chain(self.survey.refused.values().cloned()).chain(self.mirror.refused.iter().cloned()).chain(schemas).collect()
+        stopped
+            .chain(self.survey.refused.values().chain(self.declined.values()).cloned())
+            .chain(self.mirror.refused.iter().cloned())
+            .chain(schemas)
+            .collect()
     }
 
     /// Fails if there is any such thing.
-    pub(super) fn check_whole(&mut self) -> Outcome<()> {
+    pub(crate) fn check_whole(&mut self) -> Outcome<()> {
         if self.obstacles().is_empty() {
             return Ok(());
         }
@@ -227,7 +238,7 @@ impl<'a> Migration<'a> {
     }
 
     /// The time up to which all partitions that go on are copied beyond doubt.
-    pub(super) fn caught_up_ms(&self) -> i64 {
+    pub(crate) fn caught_up_ms(&self) -> i64 {
         let board = self.copier.board();
         let going = board.tracks.iter().filter(|(partition, track)| track.stopped.is_none() && self.survey.copies(&partition.0));
         let latest_ms = if self.is_begun() { now_ms() } else { 0 };
@@ -239,23 +250,20 @@ impl<'a> Migration<'a> {
     }
 
     /// Follows the source's schema registry, if there is one.
-    pub(super) fn sync_schemas(&mut self, afresh: bool) -> Outcome<()> {
+    pub(crate) fn sync_schemas(&mut self, afresh: bool) -> Outcome<()> {
         let Some(registry) = &mut self.registry else { return Ok(()) };
         let remarks = registry.sync(&mut self.clusters.target, afresh)?;
         remarks.into_iter().for_each(|remark| self.say_once(remark));
         Ok(())
     }
 
-    pub(super) fn sync_due_schemas(&mut self) -> Outcome<()> {
+    pub(crate) fn sync_due_schemas(&mut self) -> Outcome<()> {
         if self.registry.as_ref().is_some_and(Follower::is_due) { self.sync_schemas(false) } else { Ok(()) }
     }
 
     /// Follows new topics, partitions and leaders.
-    pub(super) fn sync_topics(&mut self) -> Outcome<()> {
-        let mut survey = self.clusters.survey()?;
-        if self.standby.is_some() {
-            survey = self.follow_deletions(survey)?;
-        }
+    pub(crate) fn sync_topics(&mut self) -> Outcome<()> {
+        let survey = self.clusters.survey()?;
         if survey.label != self.survey.label {
             return Err(Trouble::failed("another cluster answers at the address of the source"));
         }
@@ -266,10 +274,16 @@ impl<'a> Migration<'a> {
                 // The topic has been cut over, so its fence must stay.
                 None if !self.is_stopped(name) && survey.opened.iter().any(|topic| topic.name == *name) => return Err(Trouble::Replaced),
                 // Deleting the copy is the advice for a topic that cannot go on.
-                None if self.survey.refused.contains_key(name) || self.is_stopped(name) || self.standby.is_some() => {}
+                None if self.survey.refused.contains_key(name) || self.is_stopped(name) => {}
                 None => return Err(Trouble::failed(format!("another command has deleted the copy of topic '{name}'"))),
             }
         }
+        self.take_survey(survey)?;
+        self.declined.values().next().map_or(Ok(()), |why| Err(Trouble::failed(why)))
+    }
+
+    /// The same without the checks. A topic that the target refuses holds up no other.
+    pub(crate) fn take_survey(&mut self, survey: Survey) -> Outcome<()> {
         let gone = Vec::from_iter(self.epochs.keys().filter(|name| !survey.closed.contains_key(*name)).cloned());
         gone.iter().for_each(|name| self.forget(name));
         self.survey = survey;
@@ -278,16 +292,28 @@ impl<'a> Migration<'a> {
             epochs.len() >= topic.partitions.len() && topic.partitions.iter().zip(epochs).all(|(p, epoch)| p.leader_epoch <= *epoch)
         };
         let changed = Vec::from_iter(self.survey.copied.iter().filter(|topic| !is_known(topic)).cloned());
-        let announced = self.announce(&changed);
+        self.declined.clear();
+        let announced = match self.announce(&changed) {
+            Err(Trouble::Final(_)) if self.run > 0 => {
+                changed.iter().try_for_each(|topic| match self.announce(std::slice::from_ref(topic)) {
+                    Err(why @ Trouble::Final(_)) => Ok(_ = self.declined.insert(topic.name.clone(), why.to_string())),
+                    other => other,
+                })
+            }
+            other => other,
+        };
+        let is_missing = |name: &String| self.survey.source.topic(name).is_some();
+        let has_all =
+            self.is_begun() && self.declined.is_empty() && !(self.clusters.is_standby && self.survey.refused.keys().any(is_missing));
         self.copier.board().progress.surveyed_ms = self.survey.at_ms;
-        self.copier.board().progress.has_all_topics = announced.is_ok() && self.is_begun();
+        self.copier.board().progress.has_all_topics = announced.is_ok() && has_all;
         let announced = announced.and_then(|()| self.save_memos());
         let mut board = self.copier.board();
         board.tracks.iter_mut().for_each(|((topic, _), track)| (track.leader, track.is_gone) = (-1, self.survey.gone.contains(topic)));
         board.route(&self.survey.source);
         drop(board);
         if self.run > 0 {
-            self.attendant.get_or_insert_with(|| Attendant::start(&self.clusters.target, self.run));
+            self.attendant = Some(self.attendant.take().map_or_else(|| attend(&self.clusters.target, self.run), Ok)?);
             self.copier.staff(&self.clusters, self.run)?;
         }
         announced
@@ -297,15 +323,14 @@ impl<'a> Migration<'a> {
         self.copier.board().tracks.iter().any(|(partition, track)| partition.0 == topic && track.stopped.is_some())
     }
 
-    pub(super) fn forget(&mut self, topic: &str) {
+    pub(crate) fn forget(&mut self, topic: &str) {
         self.copier.halt();
         self.copier.board().tracks.retain(|partition, _| partition.0 != topic);
         self.epochs.remove(topic);
-        self.forget_settled();
     }
 
     /// Creates these topics on the target, or brings their partitions and leader epochs and the producer ids up to date.
-    pub(super) fn announce(&mut self, topics: &[Topic]) -> Outcome<()> {
+    pub(crate) fn announce(&mut self, topics: &[Topic]) -> Outcome<()> {
         let mut settings = self.settings_of(&Vec::from_iter(topics.iter().map(|topic| topic.name.clone())))?;
         let mut new = Vec::new();
         for (topic, values) in topics.iter().filter_map(|topic| Some((topic, settings.remove(&topic.name)?))) {
@@ -323,7 +348,8 @@ impl<'a> Migration<'a> {
             for index in 0..topic.leader_epochs.len() as i32 {
                 let doubts = u64::from(index < partitions_before && had_doubts);
                 let address = TopicPartition { topic: copy.id, partition: index };
-                let track = Track { address, leader: -1, doubts, skips_deleted: self.standby.is_some(), ..Track::default() };
+                let track =
+                    Track { address, leader: -1, doubts, began_ms: now_ms(), skips_deleted: self.clusters.is_standby, ..Track::default() };
                 board.tracks.entry((topic.name.clone(), index)).or_insert(track);
             }
             self.epochs.insert(topic.name.clone(), topic.leader_epochs);
@@ -332,7 +358,11 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    pub(super) fn measure(&mut self) -> Outcome<()> {
+    /// For the progress of a first copy.
+    pub(crate) fn measure(&mut self) -> Outcome<()> {
+        if self.caught_up_ms() > 0 {
+            return Ok(());
+        }
         let (source, partitions) = (&mut self.clusters.source, partitions(&self.survey.copied));
         let sizes = checks::sizes_if_told(source).on_source()?.unwrap_or_default().partitions;
         let starts = offsets(source, &partitions, EARLIEST, false).on_source()?;
@@ -341,7 +371,7 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    fn show_progress(&mut self) {
+    pub(crate) fn show_progress(&mut self) {
         let (mut done, mut total, mut is_known) = (0, 0, true);
         let mut offsets_left = 0_i64;
         let mut copied_offsets = 0_i64;

@@ -2,56 +2,59 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coreline_client::{ClientError, Cluster, Partition};
+use coreline_client::{Cluster, Partition};
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{ClosedTopic, Control, LogState, REQUEST_BYTES_MAX};
 
-use super::bulletin::Carrier;
-use super::memo::{self, Memo};
 use super::migration::Migration;
 use super::rule_sync::{Outlook, Wave};
-use super::survey::Clusters;
-use super::trouble::{OnSide, Outcome, Trouble};
+use crate::copy::bulletin::Carrier;
+use crate::copy::clusters::Clusters;
+use crate::copy::memo::{self, Memo};
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::groups::{self, Group, Groups};
 use crate::rules::protection::Guard;
 use crate::settings::{self, Defaults, Values};
 use crate::tiering;
 
 /// What is remembered between two rounds.
-pub(super) struct Mirror {
+pub(crate) struct Mirror {
     defaults: Defaults,
     /// See [`Wave::had_imports`].
     had_imports: bool,
     /// The differences between the rules of both clusters that were named in the last round.
     differences: BTreeSet<String>,
-    pub(super) has_rights: bool,
+    pub(crate) has_rights: bool,
     /// Why the target refused offsets in the last round.
-    pub(super) refused: Vec<String>,
+    pub(crate) refused: Vec<String>,
+    /// The offsets that the target has after the last round, for a caller who knows that nobody else changes them.
+    pub(crate) written: Option<Groups>,
 }
 
 impl Mirror {
-    pub(super) fn new(clusters: &mut Clusters, had_imports: bool) -> Outcome<Mirror> {
+    pub(crate) fn new(clusters: &mut Clusters, had_imports: bool) -> Outcome<Mirror> {
         Ok(Mirror {
             defaults: Defaults::of(&mut clusters.target).on_target()?,
             had_imports,
             differences: BTreeSet::new(),
             has_rights: Guard::read(&mut clusters.source).on_source()?.protection.is_enforced,
             refused: Vec::new(),
+            written: None,
         })
     }
 }
 
 impl Migration<'_> {
-    pub(super) fn sync_all(&mut self) -> Outcome<()> {
+    pub(crate) fn sync_all(&mut self) -> Outcome<()> {
         self.sync_groups()?;
-        self.sync_settings()?;
+        self.sync_settings(&self.survey.names())?;
         self.sync_schemas(false)?;
         self.sync_rules(false)?;
         self.save_memos()
     }
 
     /// For each topic what it sets on the target.
-    pub(super) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, Values>> {
+    pub(crate) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, Values>> {
         let mut all = BTreeMap::new();
         for (topic, settings) in settings::read(&mut self.clusters.source, topics).on_source()? {
             let fitted = tiering::fit(&mut self.mirror.defaults, &mut self.clusters.target, &settings, self.args.keep_local).on_target()?;
@@ -61,21 +64,21 @@ impl Migration<'_> {
         Ok(all)
     }
 
-    pub(super) fn sync_settings(&mut self) -> Outcome<()> {
-        let (names, defaults) = (self.survey.names(), Defaults::of(&mut self.clusters.target).on_target()?);
-        self.mirror.defaults.values = defaults.values;
-        let wanted = self.settings_of(&names)?;
-        for (topic, mut present) in settings::read(&mut self.clusters.target, &names).on_target()? {
+    /// A topic whose change is refused holds up no other.
+    pub(crate) fn sync_settings(&mut self, names: &[String]) -> Outcome<()> {
+        self.mirror.defaults.values = Defaults::of(&mut self.clusters.target).on_target()?.values;
+        let (wanted, mut due) = (self.settings_of(names)?, Vec::new());
+        for (topic, mut present) in settings::read(&mut self.clusters.target, names).on_target()? {
             let Some(values) = wanted.get(&topic) else { continue };
             // Kafka has no such setting, so it is the operator's.
             present.topic.retain(|name, _| name != "durability.class" || values.contains_key(name));
-            settings::apply(&mut self.clusters.target, &topic, &present.topic, values).on_target()?;
+            due.push((topic, present.topic, values));
         }
-        Ok(())
+        settings::apply_each(&mut self.clusters.target, due).on_target()
     }
 
     /// Names each change before it is made, and each difference that stays.
-    pub(super) fn sync_rules(&mut self, is_opening: bool) -> Outcome<Outlook> {
+    pub(crate) fn sync_rules(&mut self, is_opening: bool) -> Outcome<Outlook> {
         // Another command may have changed the ledger, opened topics or cancelled these.
         self.sync_topics()?;
         let wave = Wave { args: self.args, had_imports: self.mirror.had_imports, is_opening };
@@ -96,13 +99,13 @@ impl Migration<'_> {
     }
 
     /// Writes the notes that are out of date, and lets the copy pass gaps where the note tells of its doubts.
-    pub(super) fn save_memos(&mut self) -> Outcome<()> {
+    pub(crate) fn save_memos(&mut self) -> Outcome<()> {
         let mut notes = Vec::new();
         let mut doubted = BTreeSet::new();
         let mut carrier = self.bulletin.carrier();
-        // After a write that has failed, nobody knows what the note says.
-        *carrier = None;
-        let mut next_carrier = self.standby.as_ref().map(|upkeep| upkeep.carrier(self.mirror.has_rights));
+        // After a write that has failed, nobody knows what the note of a copy says.
+        carrier.take_if(|carrier| carrier.memo.standby.is_none());
+        let mut next_carrier = None;
         let mut board = self.copier.board();
         let (copied_ms, pulse) = board.look();
         for (name, copy) in self.survey.closed.iter().filter(|(name, _)| self.epochs.contains_key(*name)) {
@@ -115,7 +118,7 @@ impl Migration<'_> {
             } else {
                 tracks.iter_mut().for_each(|track| track.is_doubt_noted = false);
             }
-            let (old, carries) = (Memo::of(copy), next_carrier.is_none() && !self.is_resting);
+            let (old, carries) = (Memo::of(copy), carrier.is_none() && next_carrier.is_none() && !self.is_resting);
             let new = Memo {
                 from: self.clusters.from.brokers.clone(),
                 protection: memo::protection(&self.clusters.from),
@@ -144,14 +147,12 @@ impl Migration<'_> {
         for some in notes.chunks((REQUEST_BYTES_MAX / 8 / longest).max(1)) {
             self.clusters.target.import_control(&Control::Note { run: self.run, notes: some.to_vec() }).on_target()?;
         }
-        *carrier = next_carrier;
+        *carrier = carrier.take().or(next_carrier);
         drop(carrier);
         for (partition, track) in self.copier.board().tracks.iter_mut().filter(|(_, track)| track.doubts > 0) {
             track.is_doubt_noted |= doubted.contains(&partition.0);
         }
-        if self.standby.is_none() {
-            self.note_gone();
-        }
+        self.note_gone();
         Ok(())
     }
 
@@ -168,44 +169,50 @@ impl Migration<'_> {
         }
     }
 
-    pub(super) fn source_groups(&mut self) -> Outcome<Groups> {
+    pub(crate) fn source_groups(&mut self) -> Outcome<Groups> {
         groups::read(&mut self.clusters.source, |topic| self.survey.copies(topic)).on_source()
     }
 
-    pub(super) fn sync_groups(&mut self) -> Outcome<()> {
+    pub(crate) fn sync_groups(&mut self) -> Outcome<()> {
         let wanted = self.source_groups()?;
         self.write_groups(wanted, false)
     }
 
-    pub(super) fn write_groups(&mut self, wanted: Groups, is_complete: bool) -> Outcome<()> {
+    pub(crate) fn write_groups(&mut self, wanted: Groups, is_complete: bool) -> Outcome<()> {
+        self.write_groups_over(None, wanted, is_complete)
+    }
+
+    /// `present` spares reading the target's offsets.
+    pub(crate) fn write_groups_over(&mut self, present: Option<Groups>, wanted: Groups, is_complete: bool) -> Outcome<()> {
         let logs = self.copier.board().tracks.iter().map(|(partition, track)| (partition.clone(), track.copy)).collect();
         let mut copies = self.survey.closed.clone();
         copies.retain(|name, _| self.survey.copies(name));
-        let refused = set_groups(&mut self.clusters.target, wanted, &copies, &logs, is_complete);
+        let outcome = set_groups(&mut self.clusters.target, (present, wanted), &copies, &logs, is_complete);
         self.clusters.go_on()?;
-        self.mirror.refused = refused?;
+        let (written, refused) = outcome?;
+        (self.mirror.written, self.mirror.refused) = (refused.is_empty().then_some(written), refused);
         Ok(())
     }
 }
 
 /// The logs of the copies, as far as they are known.
-pub(super) type Logs = BTreeMap<Partition, Option<LogState>>;
+pub(crate) type Logs = BTreeMap<Partition, Option<LogState>>;
 
-/// Makes these the offsets of all groups in the copies, and returns why the target has refused any. Until the copy `is_complete`, a group
-/// that is ahead of it stands at its end. So a lost source leaves no offset out of range.
-pub(super) fn set_groups(
+/// Makes these the offsets of all groups in the copies. Returns what the target has then, and why it has refused any. Until the copy
+/// `is_complete`, a group that is ahead of it stands at its end. So a lost source leaves no offset out of range.
+pub(crate) fn set_groups(
     target: &mut Cluster,
-    mut wanted: Groups,
+    (present, mut wanted): (Option<Groups>, Groups),
     copies: &BTreeMap<String, ClosedTopic>,
     logs: &Logs,
     is_complete: bool,
-) -> Outcome<Vec<String>> {
-    let mut present = groups::stored(target, |topic| copies.contains_key(topic)).on_target()?;
+) -> Outcome<(Groups, Vec<String>)> {
+    let mut present = present.map_or_else(|| groups::stored(target, |topic| copies.contains_key(topic)), Ok).on_target()?;
     let mut outdated = present.clone();
     groups::retain(&mut outdated, |name, topic, index, _| {
         wanted.get(name).is_none_or(|group| group.is_share != present[name].is_share || group.get(topic, index).is_none())
     });
-    let mut results = Vec::from_iter(outdated.iter().map(|(name, group)| remove(target, name, group)));
+    let mut results = groups::remove_all(target, &outdated);
     present.retain(|name, _| !outdated.contains_key(name));
     groups::retain(&mut wanted, |name, topic, index, at| {
         let Some(&log) = logs.get(&(topic.to_owned(), index)) else { return false };
@@ -228,11 +235,10 @@ pub(super) fn set_groups(
         }
         present.get(name).and_then(|group| group.get(topic, index)).is_none_or(|stored| !at.is_stored_as(stored))
     });
-    for (name, group) in &wanted {
-        match groups::write_one(target, name, group) {
-            Err(error) if error.is_retriable() => return Err(error).on_target(),
-            result => results.push(result),
-        }
+    results.extend(groups::write_all(target, &wanted));
+    for (name, group) in wanted {
+        let stored = present.entry(name).or_insert_with(|| Group { is_share: group.is_share, ..Group::default() });
+        group.topics.into_iter().for_each(|(topic, offsets)| stored.topics.entry(topic).or_default().extend(offsets));
     }
     let mut refused = Vec::new();
     for result in results {
@@ -241,15 +247,5 @@ pub(super) fn set_groups(
             other => other?,
         }
     }
-    Ok(refused)
-}
-
-/// Removes these offsets of a group; a share group loses all that it has in their topics.
-fn remove(target: &mut Cluster, name: &str, group: &Group) -> Result<(), ClientError> {
-    let check = |code| ClientError::check(code, None, || format!("cannot delete offsets of group '{name}'"));
-    let partitions = Vec::from_iter(group.topics.iter().flat_map(|(topic, offsets)| offsets.keys().map(|index| (topic.clone(), *index))));
-    let codes = if group.is_share { target.delete_share_offsets(name, &partitions) } else { target.delete_committed(name, &partitions) };
-    codes?.values().try_for_each(|code| check(code.code()))?;
-    // An empty group that stays, because it has members or the user lacks the right, does no harm.
-    if target.positions(name, group.is_share)?.is_empty() { target.delete_group(name).map(drop) } else { Ok(()) }
+    Ok((present, refused))
 }

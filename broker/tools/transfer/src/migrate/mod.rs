@@ -6,14 +6,11 @@
 //! |---|---|
 //! | `survey` | which topics the two clusters have, and what is to be done with each |
 //! | `plan`, `obstacles` | the checks before the first change, and `--dry-run` |
-//! | `track`, `copier` | the decisions about one partition; the threads that copy batches |
 //! | `migration` | keeping topics and partitions up with the source |
 //! | `mirror` | the same for settings and group offsets |
-//! | `progress`, `bulletin` | the age of the copy and what holds it up; telling the target's health |
 //! | `doubts` | what follows when the copy has passed a gap |
 //! | `rule_sync` | reading and changing ACLs, quotas and group settings |
 //! | `registry` | following the source's schema registry |
-//! | `memo` | the note of each copy |
 //! | `ledger` | the topic that keeps what is remembered from wave to wave |
 //! | `cutover`, `fence` | the steps of the cutover; shutting out the source's clients |
 //! | `protection` | whether a cutover would open a protected topic to everybody |
@@ -21,32 +18,23 @@
 //! | `lockout` | whether the ACL fence would shut out the command too |
 //! | `verify` | comparing the records of both clusters |
 //! | `abandonment` | `--cancel` and `--source-lost` |
-//! | `standby/` | a migration that never ends, and can turn around |
-//! | `trouble` | which errors are waited out |
 
 mod abandonment;
-mod bulletin;
-mod copier;
-mod cutover;
-mod doubts;
+pub(crate) mod cutover;
+pub(crate) mod doubts;
 mod fence;
 mod ledger;
 mod lockout;
-mod memo;
-mod migration;
-mod mirror;
+pub(crate) mod migration;
+pub(crate) mod mirror;
 mod obstacles;
-mod plan;
-mod progress;
-mod protection;
-mod registry;
-mod rule_sync;
-pub mod standby;
-mod survey;
-mod track;
-mod trouble;
+pub(crate) mod plan;
+pub(crate) mod protection;
+pub(crate) mod registry;
+pub(crate) mod rule_sync;
+pub(crate) mod survey;
 mod users;
-mod verify;
+pub(crate) mod verify;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,9 +50,9 @@ use coreline_wire::message::import::CLIENT_ID;
 use self::migration::Migration;
 pub use self::plan::{Plan, TopicRow};
 use self::registry::Follower;
-use self::survey::Clusters;
-pub use self::trouble::of_source;
-use self::trouble::{OnSide, Outcome};
+use crate::copy::clusters::Clusters;
+pub use crate::copy::trouble::of_source;
+use crate::copy::trouble::{OnSide, Outcome};
 use crate::selection::Selection;
 
 /// What a migration is asked for. `coreline migrate --help` explains each field under the same name.
@@ -132,7 +120,7 @@ fn carry_out(args: &Options, selection: Selection, from: Settings, mut target: C
         return abandonment::run(args, &selection, &from, &mut target, registry, out);
     }
     let source = Cluster::connect(from.clone()).on_source()?;
-    let mut clusters = Clusters { source, target, selection, from, is_standby: false };
+    let mut clusters = Clusters { source, target, selection, from, is_standby: false, views: Default::default() };
     let is_reading = args.verify && !args.once && !args.cutover;
     plan::check_rights(args, &mut clusters, is_reading)?;
     let survey = clusters.survey()?;
@@ -156,7 +144,7 @@ fn carry_out(args: &Options, selection: Selection, from: Settings, mut target: C
     if args.dry_run {
         return Ok(());
     }
-    let mut migration = Migration::begin(args, clusters, survey, had_imports, None)?;
+    let mut migration = Migration::begin(args, clusters, survey, had_imports)?;
     migration.registry = registry;
     if args.cutover {
         return cutover::run(migration, out);

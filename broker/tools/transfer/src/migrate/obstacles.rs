@@ -10,10 +10,11 @@ use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_wire::ErrorCode;
 
-use super::survey::{Clusters, Survey, start_over};
-use super::track::{lost_records, old_format};
-use super::trouble::{OnSide, Outcome};
+use super::survey::{Survey, start_over};
 use crate::AT_ONCE;
+use crate::copy::clusters::Clusters;
+use crate::copy::track::{lost_records, old_format};
+use crate::copy::trouble::{OnSide, Outcome};
 use crate::groups::{self, Group, Groups, METADATA_LIMIT, queues};
 use crate::topics::{Offsets, offsets, partitions};
 
@@ -21,7 +22,7 @@ use crate::topics::{Offsets, offsets, partitions};
 const SAMPLE_BYTES: usize = 256 << 10;
 
 /// A sentence for each of the source's groups that the target would refuse.
-pub(super) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Groups) -> Outcome<Vec<String>> {
+pub(crate) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Groups) -> Outcome<Vec<String>> {
     let target = &mut clusters.target;
     let mut listed = target.list_groups().on_target()?;
     listed.retain(|listed| wanted.contains_key(&listed.group));
@@ -48,7 +49,7 @@ pub(super) fn of_groups(clusters: &mut Clusters, survey: &Survey, wanted: &Group
 }
 
 /// A sentence for each partition whose copy cannot go on: the source has no records there any more, or has them in an old format.
-pub(super) fn of_copies(clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec<String>> {
+pub(crate) fn of_copies(clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec<String>> {
     let has_leader = |of: &Metadata, (topic, index): &Partition| {
         of.topic(topic).and_then(|topic| topic.partitions.get(*index as usize)).is_some_and(|partition| partition.leader >= 0)
     };
@@ -113,7 +114,7 @@ fn first_batches(source: &mut Cluster, partitions: &[Partition], next: &Offsets)
     Ok(answered)
 }
 
-pub(super) fn has_members(listed: &Listed) -> bool {
+pub(crate) fn has_members(listed: &Listed) -> bool {
     !["empty", "dead"].contains(&listed.state.to_ascii_lowercase().as_str())
 }
 

@@ -14,13 +14,15 @@ use coreline_wire::message::import::{Begin, Imports, NewTopic, Producers};
 use kafka_protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
 use serde::Serialize;
 
-use super::memo::Memo;
 use super::rule_sync::{Outlook, Wave};
-use super::survey::{Clusters, Survey};
-use super::trouble::{OnSide, Outcome, Trouble};
+use super::survey::Survey;
 use super::{Options, Reporter, fence, obstacles, protection, users};
 use crate::capacity::{self, Share};
 use crate::checks::{self, Sizes};
+use crate::copy::clusters::Clusters;
+use crate::copy::copier::RENEW_PRODUCERS;
+use crate::copy::memo::Memo;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::groups::queues;
 use crate::settings::{self, Defaults, Values};
 use crate::topics::{id_of, partitions, replicas};
@@ -28,10 +30,6 @@ use crate::{groups, import, some_of, tiering};
 
 /// Each broker of the source hands out producer ids from a block of its own, so others may be this far ahead of a fresh one.
 const PRODUCER_ID_SPREAD: i64 = 1_000_000;
-
-/// The next step if the producer ids of both clusters overlap.
-pub(super) const RENEW_PRODUCERS: &str = "run this command once with --new-producer-ids, and before the cutover restart or stop every \
-    producer that has used the target until then";
 
 /// What a migration would copy and change.
 #[derive(Debug, Default, Serialize)]
@@ -69,7 +67,7 @@ pub struct TopicRow {
 }
 
 /// Comes before any listing is trusted.
-pub(super) fn check_rights(args: &Options, clusters: &mut Clusters, is_reading: bool) -> Outcome<()> {
+pub(crate) fn check_rights(args: &Options, clusters: &mut Clusters, is_reading: bool) -> Outcome<()> {
     // A missing login shows only at the first request.
     clusters.source.metadata(Topics::None).on_source()?;
     clusters.target.metadata(Topics::None).on_target()?;
@@ -89,7 +87,7 @@ pub(super) fn check_rights(args: &Options, clusters: &mut Clusters, is_reading: 
 }
 
 /// Prints the plan, or without `--dry-run` its summary, and fails if it cannot be carried out.
-pub(super) fn check_and_show(
+pub(crate) fn check_and_show(
     args: &Options,
     clusters: &mut Clusters,
     survey: &Survey,
@@ -153,7 +151,7 @@ pub(super) fn check_and_show(
 }
 
 /// The checks before a cluster becomes a standby. Returns the warnings.
-pub(super) fn check_standby(args: &Options, clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec<String>> {
+pub(crate) fn check_standby(args: &Options, clusters: &mut Clusters, survey: &Survey) -> Outcome<Vec<String>> {
     // The target may have any of the source's topics, or others under their names.
     let copied = Vec::from_iter(survey.source.topics.iter().filter(|topic| !topic.internal).cloned());
     let survey = Survey { copied, ..survey.clone() };
@@ -264,7 +262,7 @@ impl Plan {
     }
 }
 
-pub(super) fn new_topic(args: &Options, survey: &Survey, topic: &Topic, settings: Values) -> NewTopic {
+pub(crate) fn new_topic(args: &Options, survey: &Survey, topic: &Topic, settings: Values) -> NewTopic {
     // A node that is down for the moment must not cost a new topic a replica.
     let held = survey.target.topics.iter().filter_map(|topic| topic.partitions.first()).map(|p| p.replicas.len()).max();
     let nodes = survey.target.brokers.len().max(held.unwrap_or(1));
@@ -278,7 +276,7 @@ pub(super) fn new_topic(args: &Options, survey: &Survey, topic: &Topic, settings
 }
 
 /// The bound of the source's producer ids, from a fresh one.
-pub(super) fn producers(args: &Options, source: &mut Cluster) -> Outcome<Producers> {
+pub(crate) fn producers(args: &Options, source: &mut Cluster) -> Outcome<Producers> {
     let make = |_| InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
     let fresh = source.ask(&To::Any, make, |answer| {
         let hint =
@@ -290,7 +288,7 @@ pub(super) fn producers(args: &Options, source: &mut Cluster) -> Outcome<Produce
 }
 
 /// Creates or validates closed topics. Without any, no run begins.
-pub(super) fn begin(target: &mut Cluster, request: Begin) -> Outcome<Imports> {
+pub(crate) fn begin(target: &mut Cluster, request: Begin) -> Outcome<Imports> {
     if request.topics.is_empty() {
         return Ok(Imports::default());
     }

@@ -4,19 +4,19 @@ use coreline_client::{ClientError, Cluster};
 use coreline_text::figures::count;
 
 use super::Options;
-use super::trouble::{OnSide, Outcome};
+use crate::copy::trouble::{OnSide, Outcome};
 use crate::rules::changes::RuleChange;
 use crate::rules::protection::Guard;
 
 /// The topics of the wave that not everybody can use on the source, as far as that is known. `None` if it enforces nothing.
-pub(super) fn guarded(source: &mut Cluster, mut topics: Vec<String>) -> Result<Option<Vec<String>>, ClientError> {
+pub(crate) fn guarded(source: &mut Cluster, mut topics: Vec<String>) -> Result<Option<Vec<String>>, ClientError> {
     let source = Guard::read(source)?;
     topics.retain(|topic| !source.is_open(topic));
     Ok(source.protection.is_enforced.then_some(topics))
 }
 
 /// Says why a cutover must not open the topics. The target has yet to get the `pending` changes.
-pub(super) fn exposure(
+pub(crate) fn exposure(
     args: &Options,
     guarded: Option<Vec<String>>,
     target: &mut Cluster,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_client::schemas::{SchemaError, references_first};
+use coreline_client::world;
 use coreline_client::{Cluster, Stop};
 use coreline_http::Registry;
 use coreline_registry::{Code, Mode, Status, Version};
@@ -15,8 +16,8 @@ use coreline_reports::schema::contents::Contents;
 use coreline_text::visible::harmless;
 
 use super::Options;
-use super::survey::Clusters;
-use super::trouble::{OnSide, Outcome, Trouble};
+use crate::copy::clusters::Clusters;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::schemas::copy::RegistryCopy;
 use crate::schemas::plan::version_name;
 use crate::schemas::{NO_REGISTRY, rest_source};
@@ -32,7 +33,7 @@ enum Origin {
     Cluster(Box<Cluster>, Option<(Status, Instant)>),
 }
 
-pub(super) struct Follower {
+pub(crate) struct Follower {
     origin: Origin,
     /// The versions that the source lacks are deleted, as a standby has to.
     is_exact: bool,
@@ -43,14 +44,14 @@ pub(super) struct Follower {
     /// Whether the target has been given that.
     is_written: bool,
     /// Whether all of it could be copied.
-    pub(super) is_whole: bool,
+    pub(crate) is_whole: bool,
     /// A large registry is read less often, so that the migration's other chores get their turns.
     due: Instant,
 }
 
 impl Follower {
     /// Neither reads the source nor changes anything. `None` without `--from-registry`.
-    pub(super) fn new(args: &Options, target: &mut Cluster, stop: &Stop) -> Outcome<Option<Follower>> {
+    pub(crate) fn new(args: &Options, target: &mut Cluster, stop: &Stop) -> Outcome<Option<Follower>> {
         let has_schemas = target.serves_schemas().on_target()?;
         let Some(registry) = &args.from_registry else {
             let mut is_importing = || target.schemas().mode(None, true).is_ok_and(|mode| mode == Mode::Import);
@@ -69,7 +70,7 @@ impl Follower {
     }
 
     /// `None` if the source has no registry.
-    pub(super) fn for_standby(args: &Options, clusters: &mut Clusters) -> Outcome<Option<Follower>> {
+    pub(crate) fn for_standby(args: &Options, clusters: &mut Clusters) -> Outcome<Option<Follower>> {
         let origin = match &args.from_registry {
             Some(registry) => Origin::Rest(Arc::clone(registry)),
             None if clusters.source.has_schemas().on_source()? => Origin::Cluster(Box::new(clusters.source.sibling()), None),
@@ -79,12 +80,12 @@ impl Follower {
     }
 
     fn of(origin: Origin, skips: Vec<Pattern>, stop: &Stop) -> Follower {
-        let (stop, source, due) = (stop.clone(), Contents::default(), Instant::now());
+        let (stop, source, due) = (stop.clone(), Contents::default(), world::now());
         Follower { origin, is_exact: false, skips, stop, source, is_written: false, is_whole: true, due }
     }
 
     /// Changes nothing. A command that is meant to end fails here if it would fail after all its work.
-    pub(super) fn check(&mut self, args: &Options, target: &mut Cluster) -> Outcome<()> {
+    pub(crate) fn check(&mut self, args: &Options, target: &mut Cluster) -> Outcome<()> {
         self.source = self.read(true)?;
         let mut copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
         copy.validate(target).map_err(of_target)?;
@@ -99,15 +100,15 @@ impl Follower {
         if is_refused { Err(Trouble::failed("nothing was changed")) } else { Ok(()) }
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.due <= Instant::now()
+    pub(crate) fn is_due(&self) -> bool {
+        self.due <= world::now()
     }
 
     /// Copies what is new, and returns what the operator should know. With `afresh` it also notices a version that was replaced.
-    pub(super) fn sync(&mut self, target: &mut Cluster, afresh: bool) -> Outcome<Vec<String>> {
-        let began = Instant::now();
+    pub(crate) fn sync(&mut self, target: &mut Cluster, afresh: bool) -> Outcome<Vec<String>> {
+        let began = world::now();
         let read = self.read(afresh);
-        self.due = Instant::now() + (began.elapsed() * 4).min(Duration::from_secs(120));
+        self.due = world::now() + (world::since(began) * 4).min(Duration::from_secs(120));
         let source = read?;
         if self.is_written && self.is_whole && source == self.source && !afresh {
             return Ok(Vec::new());
@@ -126,17 +127,17 @@ impl Follower {
     }
 
     /// Lets the target register schemas, with ids far above the source's.
-    pub(super) fn end(&self, target: &mut Cluster) -> Outcome<()> {
+    pub(crate) fn end(&self, target: &mut Cluster) -> Outcome<()> {
         self.end_with(target, Mode::ReadWrite)
     }
 
-    pub(super) fn end_with(&self, target: &mut Cluster, mode: Mode) -> Outcome<()> {
+    pub(crate) fn end_with(&self, target: &mut Cluster, mode: Mode) -> Outcome<()> {
         let copy = RegistryCopy::prepare(target, &self.source, &self.skips).map_err(of_target)?;
         copy.end(target, mode).map(drop).map_err(of_target)
     }
 
     /// For a migration that has no topics left to copy, or whose source is lost. The registry of a lost cluster may still answer.
-    pub(super) fn finish_alone(&mut self, target: &mut Cluster, is_source_lost: bool) -> Outcome<()> {
+    pub(crate) fn finish_alone(&mut self, target: &mut Cluster, is_source_lost: bool) -> Outcome<()> {
         let is_importing = target.schemas().mode(None, true).map_err(of_target)? == Mode::Import;
         match self.sync(target, true) {
             Ok(remarks) => remarks.iter().for_each(|remark| note!("{remark}")),
@@ -153,7 +154,7 @@ impl Follower {
     }
 
     /// Fails unless the target has all that the source has. The modes of subjects come only with the cutover.
-    pub(super) fn verify(&mut self, target: &mut Cluster) -> Outcome<()> {
+    pub(crate) fn verify(&mut self, target: &mut Cluster) -> Outcome<()> {
         let mut source = self.read(true)?;
         if target.schemas().mode(None, true).map_err(of_target)? == Mode::Import {
             source.settings.iter_mut().for_each(|settings| settings.mode = None);
@@ -177,13 +178,23 @@ impl Follower {
         };
         let of_source = |error: SchemaError| Trouble::Passing(format!("source: cannot read the schemas: {error}"));
         let status = cluster.schemas().status().map_err(of_source)?;
-        if !afresh && last.as_ref().is_some_and(|(known, at)| *known == status && at.elapsed() < READ_EVERY) {
+        if !afresh && last.as_ref().is_some_and(|(known, at)| *known == status && world::since(*at) < READ_EVERY) {
             return Ok(self.source.clone());
         }
         let contents = Contents::of(cluster.schemas().dump().map_err(of_source)?);
-        *last = Some((status, Instant::now()));
+        *last = Some((status, world::now()));
         Ok(contents)
     }
+}
+
+/// The subjects in which a standby would delete a version.
+pub(crate) fn surplus_subjects(args: &Options, clusters: &mut Clusters) -> Outcome<Vec<String>> {
+    let follower = if clusters.target.has_schemas().on_target()? { Follower::for_standby(args, clusters)? } else { None };
+    let Some(mut follower) = follower else { return Ok(Vec::new()) };
+    let present = clusters.target.schemas().dump().map_err(of_target)?.versions;
+    let source = if present.is_empty() { Contents::default() } else { follower.read(true)? };
+    let ids = BTreeMap::from_iter(source.versions.iter().map(|version| (version.key(), version.id)));
+    Ok(present.iter().filter(|own| !own.is_deleted && ids.get(&own.key()) != Some(&own.id)).map(|own| own.subject.to_string()).collect())
 }
 
 /// Soft-deletes the versions that the source lacks, since records may carry their ids. One whose number the source has given to another
@@ -208,7 +219,7 @@ fn remove_surplus(target: &mut Cluster, source: &Contents) -> Result<(), SchemaE
     Ok(())
 }
 
-pub(super) fn of_target(error: SchemaError) -> Trouble {
+pub(crate) fn of_target(error: SchemaError) -> Trouble {
     match error {
         SchemaError::Client(error) => Trouble::of(error, |why| format!("target: {why}")),
         SchemaError::Refused(refusal) if refusal.code == Code::Unavailable => Trouble::Passing(format!("target: {refusal}")),

@@ -5,9 +5,10 @@ use coreline_text::figures::count;
 use coreline_wire::acl::ResourceType;
 
 use super::ledger::{self, Ledger};
-use super::survey::{Clusters, Survey};
-use super::trouble::{OnSide, Outcome, Trouble};
+use super::survey::Survey;
 use super::{Options, fence, obstacles};
+use crate::copy::clusters::Clusters;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::groups;
 use crate::rules::changes;
 use crate::rules::marks::Marks;
@@ -16,26 +17,26 @@ use crate::rules::wave::{self, Kind, Scope, Sides};
 use crate::rules::{self, Rules};
 
 /// What a wave would do to the target's rules now.
-pub(super) struct Outlook {
+pub(crate) struct Outlook {
     /// The source's rules that are copied.
-    pub(super) source: Rules,
-    pub(super) plan: RulePlan,
-    pub(super) warnings: Vec<String>,
+    pub(crate) source: Rules,
+    pub(crate) plan: RulePlan,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// What one command knows beside the ledger.
 #[derive(Clone, Copy)]
-pub(super) struct Wave<'a> {
-    pub(super) args: &'a Options,
+pub(crate) struct Wave<'a> {
+    pub(crate) args: &'a Options,
     /// Whether the target had an import before this command.
-    pub(super) had_imports: bool,
+    pub(crate) had_imports: bool,
     /// Whether its topics are about to be opened.
-    pub(super) is_opening: bool,
+    pub(crate) is_opening: bool,
 }
 
 impl Wave<'_> {
     /// Changes nothing.
-    pub(super) fn look(self, clusters: &mut Clusters, survey: &Survey, ledger: &Ledger) -> Outcome<Outlook> {
+    pub(crate) fn look(self, clusters: &mut Clusters, survey: &Survey, ledger: &Ledger) -> Outcome<Outlook> {
         let mut marks = ledger.marks(self.had_imports)?;
         let mut warnings = Vec::new();
         let mut unlisted = Vec::new();
@@ -65,7 +66,7 @@ impl Wave<'_> {
     }
 
     /// Brings the target's rules up to date. `announce` gets the plan before it is carried out.
-    pub(super) fn sync(self, clusters: &mut Clusters, survey: &Survey, announce: impl FnOnce(&RulePlan)) -> Outcome<Outlook> {
+    pub(crate) fn sync(self, clusters: &mut Clusters, survey: &Survey, announce: impl FnOnce(&RulePlan)) -> Outcome<Outlook> {
         let mut ledger = survey.ledger.clone();
         let outlook = self.look(clusters, survey, &ledger)?;
         let is_stored = match ledger.stored()? {
@@ -91,7 +92,7 @@ impl Wave<'_> {
         Ok(outlook)
     }
 
-    pub(super) fn source_rules(self, source: &mut Cluster, unlisted: &mut Vec<Kind>, warnings: &mut Vec<String>) -> Outcome<Rules> {
+    pub(crate) fn source_rules(self, source: &mut Cluster, unlisted: &mut Vec<Kind>, warnings: &mut Vec<String>) -> Outcome<Rules> {
         let mut found = Rules::default();
         if !self.args.without_acls {
             found.acls = match rules::acls(source) {
@@ -120,12 +121,12 @@ impl Wave<'_> {
 
 impl Outlook {
     /// The differences that stay, a sentence for each.
-    pub(super) fn differences(&self) -> Vec<String> {
+    pub(crate) fn differences(&self) -> Vec<String> {
         self.plan.kept.iter().map(ToString::to_string).collect()
     }
 
     /// Says so if a cutover would open a topic to somebody whom the source may have shut out.
-    pub(super) fn exposure(&self, args: &Options) -> Option<String> {
+    pub(crate) fn exposure(&self, args: &Options) -> Option<String> {
         let mut blocking = self.plan.kept.iter().filter(|kept| kept.blocks_cutover && !args.keep_rights);
         let first = blocking.next()?;
         let acls = count(1 + blocking.count(), "ACL");

@@ -3,88 +3,76 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_client::metadata::{Metadata, Topic};
-use coreline_client::{ClientError, Cluster, Partition, Settings, named};
+use coreline_client::{Partition, named};
 use coreline_reports::now_ms;
 use coreline_wire::ErrorCode;
-use coreline_wire::message::import::{ClosedTopic, Control, Purpose};
+use coreline_wire::message::import::{ClosedTopic, Purpose};
 use coreline_wire::message::standby;
 
 use super::ledger::Ledger;
-use super::memo::Memo;
-use super::trouble::{OnSide, Outcome, Trouble};
+use crate::copy::clusters::Clusters;
+use crate::copy::memo::Memo;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::selection::Selection;
-use crate::topics::{self, id_of};
+use crate::topics::id_of;
 
 /// The closed topics of a migration name their source by this and its cluster id.
-pub(super) const LABEL: &str = "migration from cluster ";
+pub(crate) const LABEL: &str = "migration from cluster ";
 
 /// Kafka keeps the state of tiered storage here, and does not mark it as internal.
-pub(super) const TIERING_TOPIC: &str = "__remote_log_metadata";
+pub(crate) const TIERING_TOPIC: &str = "__remote_log_metadata";
 
 /// A copy's leader epochs begin a thousand above those of its source. Elections hardly make up for half of that.
-pub(super) const LATER_EPOCHS: i32 = 500;
-
-/// The connections of the command's main thread.
-pub(super) struct Clusters {
-    pub(super) source: Cluster,
-    pub(super) target: Cluster,
-    pub(super) selection: Selection,
-    /// The source's settings.
-    pub(super) from: Settings,
-    /// The target is a standby, or is to become one.
-    pub(super) is_standby: bool,
-}
+pub(crate) const LATER_EPOCHS: i32 = 500;
 
 impl Clusters {
-    pub(super) fn survey(&mut self) -> Outcome<Survey> {
-        let (at_ms, mut source) = (now_ms(), topics::all(&mut self.source).on_source()?);
-        let (locked, site) = if self.is_standby { site(&mut self.source).on_source()? } else { Default::default() };
+    pub(crate) fn survey(&mut self) -> Outcome<Survey> {
+        let (at_ms, [theirs, ours]) = (now_ms(), &mut self.views);
+        // A migration needs no right to ask the source for its closed topics.
+        if self.is_standby { theirs.renew(&mut self.source) } else { theirs.read(&mut self.source, false) }.on_source()?;
+        if self.is_standby { ours.renew(&mut self.target) } else { ours.read(&mut self.target, true) }.on_target()?;
+        let (mut source, locked, site) = (theirs.metadata.clone(), &theirs.closed, theirs.site);
         // A topic that the source is still filling has no leader epochs or offsets to go by.
         if !locked.iter().any(|topic| topic.name == standby::TOPIC) {
             source
                 .topics
                 .retain(|topic| !locked.iter().any(|one| one.id == id_of(topic) && !matches!(one.state.purpose, Purpose::ShrinkTo(_))));
         }
-        let target = topics::all(&mut self.target).on_target()?;
+        let target = ours.metadata.clone();
         // The cluster ids are meant to be equal. A bootstrap name that is moved too early also ends here.
         if let Some(both) = source.brokers.iter().find(|a| target.brokers.iter().any(|b| (&a.host, a.port) == (&b.host, b.port))) {
             return Err(Trouble::failed(format!("--from and --brokers lead to the same broker, {}:{}", both.host, both.port)));
         }
-        let closed = topics::closed(&mut self.target).on_target()?;
+        let closed = ours.closed.clone();
         Ok(Survey { at_ms, site, ..Survey::new(source, target, closed, &self.selection, self.is_standby)? })
-    }
-
-    /// Fails after Ctrl-C.
-    pub(super) fn go_on(&self) -> Outcome<()> {
-        if self.from.stop.is_raised() { Err(Trouble::failed("interrupted")) } else { Ok(()) }
     }
 }
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Survey {
-    pub(super) source: Metadata,
-    pub(super) target: Metadata,
-    pub(super) label: String,
+pub(crate) struct Survey {
+    pub(crate) source: Metadata,
+    pub(crate) target: Metadata,
+    pub(crate) label: String,
     /// When the source was asked.
-    pub(super) at_ms: i64,
-    /// For a standby; see [`site`].
-    pub(super) site: Option<i64>,
+    pub(crate) at_ms: i64,
+    /// For a standby: the first producer id of a Coreline.
+    pub(crate) site: Option<i64>,
     /// The source's topics that are copied, or will be.
-    pub(super) copied: Vec<Topic>,
+    pub(crate) copied: Vec<Topic>,
     /// Those whose cutover is done.
-    pub(super) opened: Vec<Topic>,
+    pub(crate) opened: Vec<Topic>,
     /// Those whose cutover is done, and in whose place the target has another topic by now.
-    pub(super) replaced: Vec<String>,
+    pub(crate) replaced: Vec<String>,
     /// Those that cannot be copied, with the reason.
-    pub(super) refused: BTreeMap<String, String>,
+    pub(crate) refused: BTreeMap<String, String>,
     /// Those of them that have a copy, and that the source has deleted.
-    pub(super) gone: BTreeSet<String>,
+    pub(crate) gone: BTreeSet<String>,
     /// The target's closed topics from this source.
-    pub(super) closed: BTreeMap<String, ClosedTopic>,
+    pub(crate) closed: BTreeMap<String, ClosedTopic>,
     /// Those of a standby.
-    pub(super) fallbacks: Vec<ClosedTopic>,
-    pub(super) ledger: Ledger,
+    pub(crate) fallbacks: Vec<ClosedTopic>,
+    pub(crate) ledger: Ledger,
 }
 
 impl Survey {
@@ -115,9 +103,7 @@ impl Survey {
                 (Some(copy), _) if copy.id != id_of(topic) => {
                     survey.gone.insert(name.clone());
                     match is_standby {
-                        true => format!(
-                            "the standby has another topic of this name; if it was undeleted there, delete it: `coreline topic delete {name}`"
-                        ),
+                        true => "the standby has another topic of this name, which the source is not known to have deleted".to_owned(),
                         false => format!("the source has deleted and created it again; {}", start_over(name)),
                     }
                 }
@@ -144,7 +130,7 @@ impl Survey {
         for name in closed.keys().filter(|name| source.topics.binary_search_by(|topic| topic.name.cmp(name)).is_err()) {
             let why = match is_standby {
                 true if Memo::of(&closed[name]).is_undeleted => continue,
-                true => format!("the source no longer lists topic '{name}', and does not say that it is deleted; check the user's rights"),
+                true => format!("the source no longer lists topic '{name}', and does not say that it has deleted it"),
                 false => {
                     format!("the source no longer lists topic '{name}'; if it was deleted, run this command with --cancel --topic {name}")
                 }
@@ -156,7 +142,7 @@ impl Survey {
     }
 
     /// Fails for a name that is most likely mistyped.
-    pub(super) fn check(&self, selection: &Selection) -> Outcome<()> {
+    pub(crate) fn check(&self, selection: &Selection) -> Outcome<()> {
         let names = self.copied.iter().chain(&self.opened).map(|topic| &topic.name).chain(self.refused.keys()).chain(&self.replaced);
         let names = Vec::from_iter(names.cloned());
         match selection.unmatched(&names) {
@@ -167,16 +153,16 @@ impl Survey {
     }
 
     /// The names of the copied topics, sorted.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         self.copied.iter().map(|topic| topic.name.clone()).collect()
     }
 
-    pub(super) fn copies(&self, name: &str) -> bool {
+    pub(crate) fn copies(&self, name: &str) -> bool {
         self.copied.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok()
     }
 
     /// Names a partition that lacks a leader or an in-sync replica. On the source it may have records beyond its high watermark.
-    pub(super) fn out_of_sync(&self) -> Option<String> {
+    pub(crate) fn out_of_sync(&self) -> Option<String> {
         [("source", &self.source), ("target", &self.target)].into_iter().find_map(|(side, metadata)| {
             let partition = out_of_sync(metadata, |name| self.copies(name))?;
             Some(format!("{} has replicas out of sync on the {side}", named(&partition)))
@@ -185,29 +171,23 @@ impl Survey {
 }
 
 /// Whether a topic was copied from another one with its id, rather than the other way round.
-fn is_later(topic: &Topic, other: &Topic) -> bool {
+pub(crate) fn is_later(topic: &Topic, other: &Topic) -> bool {
     let mut pairs = topic.partitions.iter().zip(&other.partitions).filter(|(_, theirs)| theirs.leader_epoch >= 0).peekable();
     pairs.peek().is_some() && pairs.all(|(own, theirs)| own.leader_epoch.saturating_sub(theirs.leader_epoch) >= LATER_EPOCHS)
 }
 
 /// The same for the wanted and the internal topics of one cluster.
-pub(super) fn out_of_sync(metadata: &Metadata, is_wanted: impl Fn(&str) -> bool) -> Option<Partition> {
+pub(crate) fn out_of_sync(metadata: &Metadata, is_wanted: impl Fn(&str) -> bool) -> Option<Partition> {
     metadata.topics.iter().filter(|topic| topic.internal || is_wanted(&topic.name)).find_map(|topic| {
         topic.partitions.iter().find(|p| p.leader < 0 || p.in_sync.len() < p.replicas.len()).map(|p| (topic.name.clone(), p.index))
     })
 }
 
-pub(super) fn label(source: &Metadata, is_standby: bool) -> String {
+pub(crate) fn label(source: &Metadata, is_standby: bool) -> String {
     format!("{}{}", if is_standby { standby::SOURCE } else { LABEL }, source.cluster_id.as_deref().unwrap_or_default())
 }
 
-/// The closed topics of a Coreline and the first of its producer ids, by which it differs from every other one with its cluster id.
-pub(super) fn site(cluster: &mut Cluster) -> Result<(Vec<ClosedTopic>, Option<i64>), ClientError> {
-    let imports = if cluster.can_import()? { cluster.import_control(&Control::List)? } else { Default::default() };
-    Ok((imports.topics, imports.first_producer_id))
-}
-
 /// The advice for a copy that cannot go on.
-pub(super) fn start_over(topic: &str) -> String {
+pub(crate) fn start_over(topic: &str) -> String {
     format!("to copy it anew, first run this command with --cancel --topic {topic}")
 }

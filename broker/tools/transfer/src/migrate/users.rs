@@ -6,12 +6,12 @@ use coreline_client::{ClientError, Cluster};
 use coreline_wire::acl::Acl;
 
 use super::Options;
-use super::survey::Clusters;
-use super::trouble::{OnSide, Outcome};
+use crate::copy::clusters::Clusters;
+use crate::copy::trouble::{OnSide, Outcome};
 use crate::{rules, some_of};
 
 /// Those with a password on the source and those that these ACLs name, unless the target has a password for them.
-pub(super) fn missing<'a>(clusters: &mut Clusters, acls: impl Iterator<Item = &'a Acl>) -> Outcome<Vec<String>> {
+pub(crate) fn missing<'a>(clusters: &mut Clusters, acls: impl Iterator<Item = &'a Acl>) -> Outcome<Vec<String>> {
     let mut wanted = mechanisms(&mut clusters.source).on_source()?;
     let named = acls.filter_map(|acl| acl.principal.strip_prefix("User:"));
     for name in named.filter(|name| !["*", "ANONYMOUS"].contains(name) && !name.contains('=')) {
@@ -23,7 +23,7 @@ pub(super) fn missing<'a>(clusters: &mut Clusters, acls: impl Iterator<Item = &'
 }
 
 /// Says so if a cutover would lock users out. One that only an ACL names may log in by Kerberos, OAuth or a certificate.
-pub(super) fn obstacle(args: &Options, clusters: &mut Clusters) -> Outcome<Option<String>> {
+pub(crate) fn obstacle(args: &Options, clusters: &mut Clusters) -> Outcome<Option<String>> {
     let locked_out = if args.without_users { Vec::new() } else { missing(clusters, std::iter::empty())? };
     let next = "before the cutover, run `coreline user create` for each, or add --without-users";
     let why = || format!("the target lacks the passwords of {}, who could not log in there; {next}", some_of(&locked_out));

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coreline_client::batches::Position;
@@ -16,6 +16,7 @@ use coreline_client::fetch::{Fetcher, OutOfRange, PollError, Reading};
 use coreline_client::metadata::Topic;
 use coreline_client::offsets::{EARLIEST, LATEST};
 use coreline_client::records::Want;
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_reports::meter::Meter;
 use coreline_reports::moment::show_bytes;
@@ -25,12 +26,13 @@ use coreline_text::visible::harmless;
 use coreline_wire::ErrorCode;
 use coreline_wire::record::{BatchHeader, Batches};
 
-use super::copier::first_batch;
-use super::survey::{Clusters, Survey};
-use super::trouble::{OnSide, Outcome, Trouble};
+use super::survey::Survey;
 use super::{Reporter, conclude};
 use crate::compaction::Batch;
 use crate::compaction::last_values::{KEYS_MAX, LastValues, SIDES};
+use crate::copy::clusters::Clusters;
+use crate::copy::copier::first_batch;
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::settings::{self, Settings};
 use crate::topics::{Offsets, offsets, partitions};
 use crate::{checks, pause};
@@ -42,7 +44,7 @@ const BEHIND_MAX: Duration = Duration::from_secs(3);
 type Difference = Option<String>;
 
 /// `--verify`.
-pub(super) fn run(clusters: &mut Clusters, survey: &Survey, out: &mut dyn Reporter) -> Outcome<()> {
+pub(crate) fn run(clusters: &mut Clusters, survey: &Survey, out: &mut dyn Reporter) -> Outcome<()> {
     let mut missing = Vec::from_iter(survey.refused.values().cloned());
     let target = clusters.survey()?.target;
     let is_there = |topic: &Topic| target.topic(&topic.name).is_some_and(|copy| copy.partitions.len() >= topic.partitions.len());
@@ -67,7 +69,7 @@ fn verdict(differences: Vec<String>) -> Outcome<()> {
 
 /// See the module documentation. A second comparison goes on where the first ended.
 #[derive(Default)]
-pub(super) struct Verifier {
+pub(crate) struct Verifier {
     reached: Offsets,
     bytes: u64,
     keys: usize,
@@ -77,12 +79,12 @@ pub(super) struct Verifier {
 
 impl Verifier {
     /// Fails if the topics differ.
-    pub(super) fn check(&mut self, clusters: &mut Clusters, topics: &[Topic]) -> Outcome<()> {
+    pub(crate) fn check(&mut self, clusters: &mut Clusters, topics: &[Topic]) -> Outcome<()> {
         verdict(self.compare(clusters, &partitions(topics))?)
     }
 
     /// The first difference of each partition.
-    pub(super) fn compare(&mut self, clusters: &mut Clusters, partitions: &[Partition]) -> Outcome<Vec<String>> {
+    pub(crate) fn compare(&mut self, clusters: &mut Clusters, partitions: &[Partition]) -> Outcome<Vec<String>> {
         let names = Vec::from_iter(partitions.iter().map(|partition| partition.0.clone()).collect::<BTreeSet<_>>());
         let settings = settings::read(&mut clusters.source, &names).on_source()?;
         let sizes = checks::sizes_if_told(&mut clusters.source).on_source()?.unwrap_or_default().partitions;
@@ -199,14 +201,14 @@ fn both<T>(clusters: &mut Clusters, mut ask: impl FnMut(usize, &mut Cluster) -> 
 
 /// Gives a running copy the time to reach these ends.
 fn await_copy(clusters: &mut Clusters, ends: &Offsets) -> Outcome<()> {
-    let (mut behind, mut since) = (ends.clone(), Instant::now());
+    let (mut behind, mut since) = (ends.clone(), world::now());
     loop {
         let mut now = offsets(&mut clusters.target, &Vec::from_iter(behind.keys().cloned()), LATEST, false).on_target()?;
         now.retain(|partition, end| *end < ends[partition]);
         let Some((partition, end)) = now.first_key_value() else { return Ok(()) };
         if now != behind {
-            (behind, since) = (now, Instant::now());
-        } else if since.elapsed() > BEHIND_MAX {
+            (behind, since) = (now, world::now());
+        } else if world::since(since) > BEHIND_MAX {
             let example = format!("{} ends at offset {end}, and on the source at {}", named(partition), ends[partition]);
             return Err(Trouble::Passing(format!("the target lacks records in {}: {example}", count(now.len(), "partition"))));
         }
@@ -216,7 +218,7 @@ fn await_copy(clusters: &mut Clusters, ends: &Offsets) -> Outcome<()> {
 }
 
 /// Whether the topic's retention allows for the target to have deleted this offset before the source does.
-pub(super) fn may_have_expired(clusters: &mut Clusters, partition: &Partition, offset: i64, settings: &Settings) -> Outcome<bool> {
+pub(crate) fn may_have_expired(clusters: &mut Clusters, partition: &Partition, offset: i64, settings: &Settings) -> Outcome<bool> {
     let limit = |name| settings.get(name).and_then(|value| value.parse::<i64>().ok()).filter(|value| *value >= 0);
     let batch = first_batch(None, &mut clusters.source, partition, offset).on_source()?.filter(|header| header.base_offset <= offset);
     let is_old = |header: BatchHeader| limit("retention.ms").is_some_and(|ms| now_ms().saturating_sub(header.max_timestamp) > ms);
@@ -300,7 +302,7 @@ fn compare_keys(
         for _ in 0..2 {
             let end = at(cluster, LATEST)?;
             let end = unread.filter(|unread| side == 0 && unread.contains(&(end - 1))).map_or(end, |unread| unread.start);
-            let mut moved_at = Instant::now();
+            let mut moved_at = world::now();
             while let Some(position) = Some(fetcher.positions()[partition]).filter(|at| *at < end && !stop.is_raised()) {
                 let polled = fetcher.poll(cluster, |record| {
                     keys.take_committed(side, record.key, record.offset, record.value.is_some(), stable);
@@ -308,8 +310,8 @@ fn compare_keys(
                 });
                 polled.map_err(|PollError::Client(error)| error)?;
                 if fetcher.positions()[partition] > position {
-                    moved_at = Instant::now();
-                } else if moved_at.elapsed() > cluster.timeout() {
+                    moved_at = world::now();
+                } else if world::since(moved_at) > cluster.timeout() {
                     let what = format!("{} at offset {position}", named(partition));
                     return Err(ClientError::kafka(ErrorCode::OffsetNotAvailable.code(), Some("the leader returns no records"), what));
                 } else {

@@ -241,6 +241,7 @@ pub async fn facts(shard: &Shard, listener: &str) -> Facts {
     (facts.last_run, facts.now_ms) = (last_run, time::now_ms());
     facts.reports.insert(shard.node_id().get(), Report::Given(own));
     let image = shard.image();
+    (facts.standbys, facts.standby_age_max_ms) = (image.imports.site.standbys.clone(), shard.config.effective(&image).standby_age_max_ms);
     (facts.state.is_coreline, facts.partitions) = (true, image.live_partition_count());
     let shape = |topic: &crate::metadata::TopicImage| (topic.partitions.len(), image.topic_config(&topic.name));
     for (name, topic) in image.deletions().filter_map(|(name, note)| Some((name, image.kept(name, note)?))) {

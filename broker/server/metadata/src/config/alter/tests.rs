@@ -165,6 +165,7 @@ fn every_dynamic_broker_key_reaches_topics_or_is_read_anew() {
             || name == "broker.probation.enable"
             || name == "delete.topic.enable"
             || name == "slow.request.ms"
+            || name == "standby.age.max.ms"
             || ["balance.", "remote."].iter().any(|prefix| name.starts_with(prefix))
             || ["cordoned.log.dirs", "latency.objective.ms", "replica.slow.return.ms", "group.coordinator.max.groups"].contains(&name)
             || name.ends_with(".assignment.interval.ms")

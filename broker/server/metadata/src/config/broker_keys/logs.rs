@@ -123,6 +123,8 @@ subject! {
     /// The p99 of Produce at the broker, without quota delays, that the cluster tries to hold: background work slows down while it is
     /// missed, and a late follower holds a batch up for only a quarter of it. One value for all nodes. Coreline's own.
     latency_objective_ms: Option<i64> = "latency.objective.ms" => Spec::unset().range(1, 60_000).unit(Unit::Ms).dynamic();
+    /// Health and `coreline standby status` fail on both sites while a takeover would lose more than this time. Coreline's own.
+    standby_age_max_ms: i64 = "standby.age.max.ms" => Spec::new("30000").at_least(1_000).unit(Unit::Ms).dynamic();
     /// Requests that take this long, without quota delays, are logged for `coreline explain`; -1 none. If it is not set:
     /// `latency.objective.ms`, or five times the median of Produce, from 20 ms to 1 s. Coreline's own.
     slow_request_ms: Option<i64> = "slow.request.ms" => Spec::unset().range(-1, 3_600_000).unit(Unit::Ms).dynamic();

@@ -16,9 +16,10 @@ use uuid::Uuid;
 
 use super::cutback::{Cutback, Reader};
 use crate::compaction::is_same;
-use crate::migrate::copier::first_batch;
-use crate::migrate::survey::{Clusters, LATER_EPOCHS};
-use crate::migrate::trouble::{OnSide, Outcome};
+use crate::copy::clusters::Clusters;
+use crate::copy::copier::first_batch;
+use crate::copy::trouble::{OnSide, Outcome};
+use crate::migrate::survey::LATER_EPOCHS;
 use crate::topics::epoch_ends;
 
 /// A partition on the site that rejoins.

@@ -3,10 +3,10 @@
 //! The command reads them as any client does, so also from the tier, and one node writes all files. So one command there sends them again.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use bytes::Bytes;
 use coreline_client::batches::Position;
+use coreline_client::world;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_reports::receipt;
 use coreline_text::figures::count;
@@ -18,8 +18,8 @@ use coreline_wire::record::{BatchHeader, Batches, Compression, Records, compress
 use coreline_wire::{ErrorCode, TopicPartition};
 
 use super::{Tail, site};
+use crate::copy::trouble::{OnSide, Outcome};
 use crate::migrate::migration::TICK;
-use crate::migrate::trouble::{OnSide, Outcome};
 use crate::{pause, topics};
 
 /// A file ends with the batch that takes it beyond this size. So a command that is run again makes the same files.
@@ -145,12 +145,12 @@ pub(super) fn cut(standby: &mut Cluster, run: Run, topic: &ClosedTopic, all: &[C
         Err(ClientError::Kafka { code: ErrorCode::PolicyViolation, .. }) => return Ok(false),
         other => other.on_target()?,
     };
-    let began = Instant::now();
+    let began = world::now();
     loop {
-        let logs = site::logs(standby, run, std::slice::from_ref(topic)).on_target()?.concat();
-        match own.iter().find(|(index, cut)| logs[*index as usize].end > cut.offset) {
+        let logs = BTreeMap::from_iter(site::led_logs(standby, run, std::slice::from_ref(topic)).on_target()?.concat());
+        match own.iter().find(|(index, cut)| logs.get(index).is_none_or(|log| log.end > cut.offset)) {
             None => return Ok(true),
-            Some((index, _)) if began.elapsed() > standby.timeout() => {
+            Some((index, _)) if world::since(began) > standby.timeout() => {
                 let what = format!("the leader of {} has not cut its log", named(&(topic.name.clone(), *index)));
                 return Err(ClientError::kafka(ErrorCode::RequestTimedOut.code(), None, what)).on_target();
             }

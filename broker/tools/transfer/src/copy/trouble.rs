@@ -4,14 +4,14 @@ use coreline_client::ClientError;
 use coreline_reports::failure::Failure;
 use coreline_wire::ErrorCode;
 
-pub(super) type Outcome<T> = Result<T, Trouble>;
+pub(crate) type Outcome<T> = Result<T, Trouble>;
 
 /// How an error of the target begins.
-pub(super) const TARGET: &str = "target: ";
+pub(crate) const TARGET: &str = "target: ";
 
 /// See the module documentation.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Trouble {
+pub(crate) enum Trouble {
     /// It may be gone at the next try.
     #[error("{0}")]
     Passing(String),
@@ -23,11 +23,11 @@ pub(super) enum Trouble {
 }
 
 impl Trouble {
-    pub(super) fn failed(why: impl Into<String>) -> Trouble {
+    pub(crate) fn failed(why: impl Into<String>) -> Trouble {
         Trouble::Final(Failure::Failed(why.into()))
     }
 
-    pub(super) fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
+    pub(crate) fn of(error: ClientError, word: impl Fn(&str) -> String) -> Trouble {
         let why = word(&error.to_string());
         match error {
             ClientError::Kafka { code: ErrorCode::ProducerFenced, .. } => Trouble::Replaced,
@@ -44,6 +44,13 @@ impl From<Failure> for Trouble {
     }
 }
 
+/// The only error of the system that a copy meets by itself.
+impl From<std::io::Error> for Trouble {
+    fn from(error: std::io::Error) -> Trouble {
+        Trouble::failed(format!("cannot start a thread: {error}"))
+    }
+}
+
 impl From<Trouble> for Failure {
     fn from(trouble: Trouble) -> Failure {
         if let Trouble::Final(failure) = trouble { failure } else { Failure::Failed(trouble.to_string()) }
@@ -51,7 +58,7 @@ impl From<Trouble> for Failure {
 }
 
 /// Names the cluster in an error.
-pub(super) trait OnSide<T> {
+pub(crate) trait OnSide<T> {
     fn on_source(self) -> Outcome<T>;
     fn on_target(self) -> Outcome<T>;
 }

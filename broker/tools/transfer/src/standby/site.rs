@@ -1,26 +1,29 @@
-//! Finds out whether a cluster is a standby, takes it for a run, and begins the copy in that run.
+//! Finds out what a cluster is, and takes it for a run.
 
+use coreline_client::metadata::Metadata;
 use coreline_client::{ClientError, Cluster, Settings};
 use coreline_health::health::copies::{Cause, Hold, Pulse};
+use coreline_health::health::standby::{Role, State, Undo};
 use coreline_registry::Mode;
 use coreline_reports::now_ms;
-use coreline_text::visible::harmless;
-use coreline_wire::TopicPartition;
 use coreline_wire::message::import::{CLIENT_ID, ClosedTopic, Control, LogState, Part, Run};
+use coreline_wire::message::site::{Lineage, Origin};
 use coreline_wire::message::standby::{Claim, Request, TOPIC, is_fallback};
+use coreline_wire::{TopicId, TopicPartition};
 
-use super::upkeep::Upkeep;
-use super::{Options, Role, Step};
+use super::Options;
+use super::roles::{self, Pair};
+use crate::backup::group_offsets::OFFSETS_TOPIC;
+use crate::copy::clusters::{Clusters, View};
+use crate::copy::memo::{self, Memo};
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::import::Importer;
-use crate::migrate::memo::{self, Memo};
-use crate::migrate::migration::{Migration, TICK};
-use crate::migrate::registry::{self, Follower};
-use crate::migrate::survey::{Clusters, Survey};
-use crate::migrate::trouble::{OnSide, Outcome, Trouble};
-use crate::migrate::{plan, protection};
+use crate::migrate::migration::TICK;
+use crate::migrate::survey::{self, Survey};
+use crate::migrate::{plan, protection, registry};
 use crate::rules::protection::Guard;
 use crate::selection::Selection;
-use crate::topics;
+use crate::topics::{self, id_of};
 
 const SEIZURES_MAX: usize = 10;
 /// Notes in one request.
@@ -37,8 +40,17 @@ pub(super) fn is_capable(cluster: &mut Cluster) -> Result<bool, ClientError> {
 
 /// `None` unless the cluster is a standby.
 pub(super) fn own_topic(cluster: &mut Cluster) -> Result<Option<ClosedTopic>, ClientError> {
-    let closed = if cluster.can_import()? { topics::closed(cluster)? } else { Vec::new() };
-    Ok(closed.into_iter().find(|topic| topic.name == TOPIC))
+    let own = match cluster.look()? {
+        Some(look) => look.own,
+        None if cluster.can_import()? => topics::closed(cluster)?.into_iter().find(|topic| topic.name == TOPIC),
+        None => None,
+    };
+    // A role that is taken for the default could have the site copied over.
+    if own.as_ref().is_some_and(|own| Memo::of(own).standby.is_none()) {
+        let why = format!("the note of topic '{TOPIC}' cannot be read; use the command of the release that has written it");
+        return Err(ClientError::Protocol { at: cluster.address(), why });
+    }
+    Ok(own)
 }
 
 /// The closed topics of a standby, without its own and its fallbacks.
@@ -46,8 +58,50 @@ pub(super) fn copies(cluster: &mut Cluster) -> Result<Vec<ClosedTopic>, ClientEr
     Ok(topics::closed(cluster)?.into_iter().filter(|topic| topic.name != TOPIC && !is_fallback(&topic.name)).collect())
 }
 
-pub(super) fn role(own: &ClosedTopic) -> Role {
+/// Of a topic from [`own_topic`].
+pub(super) fn state(own: &ClosedTopic) -> State {
     Memo::of(own).standby.unwrap_or_default()
+}
+
+pub(super) fn role(own: Option<&ClosedTopic>) -> Role {
+    own.map_or(Role::Live, |own| state(own).role())
+}
+
+/// That of the records which a site has. A copy has that of its source.
+pub(super) fn lineage(view: &View) -> Option<Lineage> {
+    let own = match view.look.as_ref().map(|look| &look.site.origin) {
+        Some(Origin::Promoted(promotion)) => Some(promotion.lineage),
+        Some(Origin::Founded) => view.site.map(|id| Lineage { id, promotions: 0 }),
+        // Kafka is never promoted.
+        None if view.site.is_none() => Some(Lineage { id: 0, promotions: 0 }),
+        Some(Origin::Uncounted) | None => None,
+    };
+    match view.own().map(state) {
+        Some(state) if matches!(state.role(), Role::Standby | Role::Promoting) => state.lineage,
+        _ => own,
+    }
+}
+
+/// Of the target and the source, as they were last asked.
+pub(super) fn pair([theirs, ours]: &[View; 2]) -> Pair {
+    let role_here = role(ours.own());
+    let (order, is_counted) = roles::order(role_here, [lineage(ours), lineage(theirs)], [&ours.metadata, &theirs.metadata]);
+    let is_source = ours.own().is_some_and(|own| is_source(own, ours, theirs));
+    Pair { ours: role_here, theirs: role(theirs.own()), order, is_counted, is_source }
+}
+
+/// Kafka has no id beside that of its cluster, which it keeps when it is formatted anew. So one of the known topics must be there.
+fn is_source(own: &ClosedTopic, ours: &View, theirs: &View) -> bool {
+    let (state, ids) = (state(own), Vec::from_iter(theirs.metadata.topics.iter().map(id_of)));
+    let mut known = ours.closed.iter().filter(|copy| copy.id != own.id).map(|copy| copy.id).chain(state.anchor).peekable();
+    let is_same =
+        if state.site.is_some() { state.site == theirs.site } else { known.peek().is_none() || known.any(|id| ids.contains(&id)) };
+    is_same && own.state.source == survey::label(&theirs.metadata, true)
+}
+
+/// See [`State::anchor`].
+pub(super) fn anchor(source: &Metadata) -> Option<TopicId> {
+    source.topic(OFFSETS_TOPIC).map(id_of)
 }
 
 /// Connects to both sites, checks the rights, and surveys them. Changes nothing.
@@ -56,7 +110,8 @@ pub(super) fn open(args: &Options, from: &Settings, to: &Settings) -> Outcome<(C
     if !is_capable(&mut target).on_target()? {
         return Err(Trouble::failed("only a Coreline whose nodes all have release 0.3.0 or a later one can be a standby"));
     }
-    let mut clusters = Clusters { source, target, selection: Selection::new(&[], &[])?, from: from.clone(), is_standby: true };
+    let mut clusters =
+        Clusters { source, target, selection: Selection::new(&[], &[])?, from: from.clone(), is_standby: true, views: Default::default() };
     plan::check_rights(&args.copy, &mut clusters, false)?;
     // A cluster draws its range of producer ids for the first one that it hands out, and is known by that range.
     plan::producers(&args.copy, &mut clusters.source)?;
@@ -80,50 +135,49 @@ pub(super) fn check_protection(args: &Options, clusters: &mut Clusters) -> Outco
     Err(Trouble::failed(format!("{why}, or add --without-acls")))
 }
 
-/// Fails unless the source is the cluster that the standby has copied so far.
-pub(super) fn check_source(own: &ClosedTopic, survey: &Survey) -> Outcome<()> {
-    if own.state.source == survey.label && role(own).site.is_none_or(|site| Some(site) == survey.site) {
-        return Ok(());
+/// Gives the target this role towards the source, in a new run.
+pub(super) fn take(clusters: &mut Clusters, survey: &Survey, claim: Claim, role: Role) -> Outcome<ClosedTopic> {
+    let [theirs, ours] = &clusters.views;
+    let old = ours.own().map(Memo::of).unwrap_or_default();
+    let (mut state, mut lineage) = (old.standby.clone().unwrap_or_default(), lineage(theirs));
+    if role == Role::Rejoining {
+        let was = ours.own().map_or(Undo::Live, |own| Undo::Locked(own.state.source.clone(), own.state.note.clone()));
+        // A rejoin replaces the recovery point.
+        state = State { undo: if state.role() == role { state.undo } else { Some(was) }, ..State::default() };
     }
-    Err(Trouble::failed(
-        "the source is not the cluster that this standby has copied, so nothing is changed: if that is lost, run `coreline standby \
-         promote --source-lost`; to follow this one instead, run `coreline standby rejoin`",
-    ))
-}
-
-/// Makes the target a standby of the source in a new run. `before` is its own topic so far.
-pub(super) fn take(
-    clusters: &mut Clusters,
-    survey: &Survey,
-    claim: Claim,
-    before: Option<&ClosedTopic>,
-    step: Option<Step>,
-) -> Outcome<ClosedTopic> {
-    let old = before.map(Memo::of).unwrap_or_default();
-    // A rejoin replaces the recovery point.
-    let point_ms = old.standby.as_ref().filter(|_| step != Some(Step::Rejoin)).map_or(0, |role| role.point_ms);
+    // The other site is about to be promoted, so a takeover here has to count beyond that.
+    lineage.iter_mut().for_each(|lineage| lineage.promotions += u32::from(role == Role::Switching));
+    let state = State { site: survey.site, anchor: anchor(&survey.source).or(state.anchor), lineage, has_forks: false, ..state };
     let memo = Memo {
         from: clusters.from.brokers.clone(),
         protection: memo::protection(&clusters.from),
-        standby: Some(Role { site: survey.site, step, point_ms, has_forks: false }),
+        standby: Some(state.with_role(role)),
         ..old
     };
     take_with(&mut clusters.target, claim, &survey.label, memo)
 }
 
-fn take_with(target: &mut Cluster, claim: Claim, label: &str, memo: Memo) -> Outcome<ClosedTopic> {
+/// The claim on a site in any state. A live one must not have been promoted since it was asked.
+pub(super) fn lock(ours: &View) -> Claim {
+    match ours.look.as_ref().filter(|look| look.own.is_none()) {
+        Some(look) => Claim::Live { promotions: look.site.promotions(), now_ms: 0 },
+        None => Claim::Lock { now_ms: 0 },
+    }
+}
+
+pub(super) fn take_with(target: &mut Cluster, claim: Claim, label: &str, memo: Memo) -> Outcome<ClosedTopic> {
     let note = Memo { is_running: true, pulse: Some(Pulse { at_ms: now_ms(), hold: None }), ..memo }.note();
     let taken = target.import_control(&Control::Standby(Request::Take { claim, source: label.to_owned(), note })).on_target()?;
     taken.topics.into_iter().next().ok_or_else(|| Trouble::failed("target: its answer lacks the standby's own topic"))
 }
 
 /// Takes a standby from whichever command has it. Fails if it is none any more.
-pub(super) fn seize(standby: &mut Cluster, step: Option<Step>) -> Outcome<ClosedTopic> {
+pub(super) fn seize(standby: &mut Cluster, role: Role) -> Outcome<ClosedTopic> {
     let mut outcome = Err(Trouble::Replaced);
     // Only a change of hands at this very moment, or a node that lags, makes it fail.
     for _ in 0..SEIZURES_MAX {
         let own = own_topic(standby).on_target()?.ok_or(Trouble::Replaced)?;
-        let memo = Memo { standby: Some(Role { step, ..role(&own) }), ..Memo::of(&own) };
+        let memo = Memo { standby: Some(state(&own).with_role(role)), ..Memo::of(&own) };
         outcome = take_with(standby, Claim::Run(own.state.run), &own.state.source, memo);
         if !matches!(outcome, Err(Trouble::Replaced)) {
             break;
@@ -139,6 +193,11 @@ pub(super) fn lock_schemas(cluster: &mut Cluster) -> Outcome<()> {
         cluster.schemas().set_mode(None, Mode::Import, true).map_err(registry::of_target)?;
     }
     Ok(())
+}
+
+/// Changes the state of a site that the run of `own` has.
+pub(super) fn restate(target: &mut Cluster, own: &mut ClosedTopic, change: impl Fn(State) -> State) -> Outcome<()> {
+    note(target, own.state.run, std::slice::from_mut(own), |own| Memo { standby: Some(change(state(own))), ..Memo::of(own) })
 }
 
 /// Replaces the notes of these topics with the memos that `change` makes of them.
@@ -160,30 +219,17 @@ pub(super) fn as_copy(topic: &ClosedTopic) -> Memo {
 pub(super) fn logs(cluster: &mut Cluster, run: Run, topics: &[ClosedTopic]) -> Result<Vec<Vec<LogState>>, ClientError> {
     let question = |topic, partition| Part { partition: TopicPartition { topic, partition }, ..Part::default() };
     let parts = topics.iter().flat_map(|topic| (0..topic.leaders.len() as i32).map(move |index| question(topic.id, index)));
-    let mut states = Importer::new(run).append(cluster, parts.collect())?.into_iter();
+    let mut states = Importer::knowing(run, topics).append(cluster, parts.collect())?.into_iter();
     Ok(topics.iter().map(|topic| states.by_ref().take(topic.leaders.len()).collect()).collect())
 }
 
-/// Begins to copy in the run of `own`, which the caller has taken.
-pub(super) fn start<'a>(args: &'a Options, mut clusters: Clusters, own: &ClosedTopic) -> Outcome<Migration<'a>> {
-    let registry = Follower::for_standby(&args.copy, &mut clusters)?;
-    let (upkeep, survey) = (Upkeep::new(args, &mut clusters, own)?, clusters.survey()?);
-    let mut migration = Migration::begin(&args.copy, clusters, survey, true, Some(upkeep))?;
-    migration.registry = registry;
-    Ok(migration)
-}
-
-/// Tells another command that it need not wait for this one.
-pub(super) fn leave(mut migration: Migration<'_>) {
-    // After Ctrl-C, this request gets a few seconds.
-    migration.clusters.from.stop.finish_first();
-    migration.meter.end();
-    let Some(mut carrier) = migration.bulletin.carrier().take() else { return };
-    (carrier.memo.is_running, carrier.memo.copied_ms) = (false, Some(migration.copier.board().look().0));
-    let note = Control::Note { run: carrier.run, notes: vec![(carrier.topic, carrier.memo.note())] };
-    if let Err(trouble @ (Trouble::Passing(_) | Trouble::Final(_))) = migration.clusters.target.import_control(&note).on_target() {
-        note!("another `coreline standby follow` will take over only after a few seconds: {}", harmless(&trouble.to_string()));
-    }
+/// The same by partition, without those that have no leader.
+pub(super) fn led_logs(cluster: &mut Cluster, run: Run, topics: &[ClosedTopic]) -> Result<Vec<Vec<(i32, LogState)>>, ClientError> {
+    let led = |topic: &ClosedTopic| Vec::from_iter((0..).zip(&topic.leaders).filter(|(_, (node, _))| *node >= 0).map(|(index, _)| index));
+    let question = |topic, partition| Part { partition: TopicPartition { topic, partition }, ..Part::default() };
+    let parts = topics.iter().flat_map(|topic| led(topic).into_iter().map(move |index| question(topic.id, index)));
+    let mut states = Importer::knowing(run, topics).append(cluster, parts.collect())?.into_iter();
+    Ok(topics.iter().map(|topic| led(topic).into_iter().zip(states.by_ref()).collect()).collect())
 }
 
 /// Puts the reason for which nobody copies into the standby's note, and fails with it.

@@ -12,10 +12,10 @@ use coreline_wire::{TopicId, TopicPartition};
 
 use super::cutback::Reader;
 use super::point::Point;
-use super::{site, upkeep};
+use super::{deletions, site};
+use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::import::Importer;
 use crate::migrate::plan;
-use crate::migrate::trouble::{OnSide, Outcome, Trouble};
 use crate::{settings, topics};
 
 /// An append ends with the batch that takes it beyond this size.
@@ -39,6 +39,19 @@ pub(super) fn make(
     producers: Producers,
 ) -> Outcome<()> {
     let Some((_, whole_to)) = point.ends.get(&copy.name).filter(|(id, _)| *id == copy.id) else { return Ok(()) };
+    let (id, whole_to) = (begin(standby, own, (copy, whole_to), producers)?, whole_to.clone());
+    fill(standby, own.state.run, (copy, Some(ends)), id)?;
+    point.ends.insert(copy.name.clone(), (id, whole_to));
+    Ok(())
+}
+
+/// Creates the empty fallback of a copy, which no promotion cuts below these offsets. Returns its id.
+pub(super) fn begin(
+    standby: &mut Cluster,
+    own: &ClosedTopic,
+    (copy, whole_to): (&ClosedTopic, &[i64]),
+    producers: Producers,
+) -> Outcome<TopicId> {
     note!("keeping the records of topic '{}' until its new copy is whole", harmless(&copy.name));
     let (run, name) = (own.state.run, format!("{TOPIC}-{}", copy.id));
     if let Some(earlier) = all(standby)?.into_iter().find(|earlier| earlier.name == name) {
@@ -61,17 +74,29 @@ pub(super) fn make(
     // A tiered topic may be larger than the disks.
     let offsets = vec![(id, Vec::from_iter((0..).zip(whole_to.iter().copied())))];
     standby.import_control(&Control::Standby(Request::Settle { run, offsets })).on_target()?;
-    let (mut importer, logs) = (Importer::new(run), site::logs(standby, run, std::slice::from_ref(copy)).on_target()?.concat());
-    for ((index, log), end) in (0..).zip(logs).zip(ends) {
-        let part = Part { partition: TopicPartition { topic: id, partition: index }, expected_end: Some(0), ..Part::default() };
-        fill(standby, &mut importer, part, &(copy.name.clone(), index), log.start..*end)?;
+    Ok(id)
+}
+
+/// Appends what a fallback lacks of its copy, up to these ends or those of the copy.
+pub(super) fn fill(standby: &mut Cluster, run: Run, (copy, ends): (&ClosedTopic, Option<&[i64]>), id: TopicId) -> Outcome<()> {
+    let fallback =
+        all(standby)?.into_iter().find(|one| one.id == id).ok_or_else(|| Trouble::Passing("target: a fallback is not listed".into()))?;
+    let (mut importer, logs) = (Importer::new(run), site::logs(standby, run, &[copy.clone(), fallback]).on_target()?);
+    for ((index, log), kept) in (0..).zip(&logs[0]).zip(&logs[1]) {
+        let end = ends.map_or(Some(log.end), |ends| ends.get(index as usize).copied()).unwrap_or(0);
+        let part = Part {
+            partition: TopicPartition { topic: id, partition: index },
+            expected_end: Some(kept.end),
+            log_start: log.start,
+            ..Part::default()
+        };
+        fill_log(standby, &mut importer, part, &(copy.name.clone(), index), log.start.max(kept.end)..end)?;
     }
-    point.ends.insert(copy.name.clone(), (id, whole_to.clone()));
     Ok(())
 }
 
-/// Appends these offsets of a partition to the empty log that `part` names.
-fn fill(
+/// Appends these offsets of a partition to the log that `part` names.
+fn fill_log(
     standby: &mut Cluster,
     importer: &mut Importer,
     mut part: Part,
@@ -83,7 +108,7 @@ fn fill(
         let batch = reader.next(standby).on_target()?;
         match &batch {
             Some((_, bytes)) => batches.extend_from_slice(bytes),
-            None => (part.fill_to, part.log_start) = (offsets.end, offsets.start),
+            None => part.fill_to = offsets.end,
         }
         if batches.len() >= APPEND_BYTES || batch.is_none() {
             let log = importer.append(standby, vec![Part { batches: std::mem::take(&mut batches).into(), ..part.clone() }]).on_target()?[0];
@@ -111,7 +136,7 @@ pub(super) fn names(standby: &mut Cluster, point: &Point) -> Outcome<Vec<String>
 /// Gives each fallback of the point its name, and removes the others. The unfinished copies stay as deleted topics.
 pub(super) fn reinstate(standby: &mut Cluster, run: Run, point: &Point) -> Outcome<Vec<String>> {
     let (names, copies) = (names(standby, point)?, site::copies(standby).on_target()?);
-    upkeep::keep_for_long(standby, &Vec::from_iter(copies.iter().filter(|copy| names.contains(&copy.name)))).on_target()?;
+    deletions::keep_for_long(standby, &Vec::from_iter(copies.iter().filter(|copy| names.contains(&copy.name)))).on_target()?;
     for name in &names {
         let request = Request::Reinstate { run, topic: point.ends[name].0, name: name.clone(), now_ms: now_ms() };
         standby.import_control(&Control::Standby(request)).on_target()?;

@@ -3,31 +3,38 @@
 //! They share a [`Board`] with the main thread, and hold its lock for no request. After an election two threads may have the same partition
 //! for a moment; the target takes an append only at the log end that it names.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use coreline_client::batches::{Asked, Chunk, Position, RESPONSE_BYTES};
 use coreline_client::metadata::{Metadata, Topics};
 use coreline_client::offsets::{EARLIEST, LATEST};
+use coreline_client::session::Session;
+use coreline_client::world;
+use coreline_client::world::Job;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_health::health::copies::Pulse;
 use coreline_reports::now_ms;
 use coreline_wire::ErrorCode;
 use coreline_wire::message::import::{LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
+use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
 
-use super::plan::RENEW_PRODUCERS;
+use super::portion::Portion;
 use super::progress::Progress;
-use super::survey::Clusters;
 use super::track::{Step, Track, truncated};
 use super::trouble::{OnSide, Outcome, Trouble};
 use crate::compaction::is_same;
+use crate::copy::clusters::Clusters;
 use crate::import::Importer;
 use crate::pause;
 use crate::topics::{epoch_ends, id_of, offsets};
+
+/// The next step if the producer ids of both clusters overlap.
+pub(crate) const RENEW_PRODUCERS: &str = "run this command once with --new-producer-ids, and before the cutover restart or stop every \
+    producer that has used the target until then";
 
 const THREADS_MAX: usize = 16;
 /// Most bytes that the threads hold. A single batch that needs more is copied alone.
@@ -36,18 +43,22 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 const COPIES_OF_A_RESPONSE: usize = 3;
 /// How long the source waits for new records, and a thread after an error.
 const POLL: Duration = Duration::from_millis(200);
+/// After errors, a thread asks for the source's leaders this often at most.
+const REROUTE_EVERY: Duration = Duration::from_secs(2);
 /// Lets records gather when the copy has caught up, since the target flushes each append.
 const LINGER: Duration = Duration::from_millis(20);
 
 /// What the threads share.
 #[derive(Debug, Default)]
-pub(super) struct Board {
-    pub(super) tracks: BTreeMap<Partition, Track>,
+pub(crate) struct Board {
+    pub(crate) tracks: BTreeMap<Partition, Track>,
     /// Most bytes per second.
-    pub(super) rate: Option<u64>,
+    pub(crate) rate: Option<u64>,
+    /// No record may reach the target for now.
+    pub(crate) is_paused: bool,
     /// The latest error, until the main thread takes it.
-    pub(super) trouble: Option<Trouble>,
-    pub(super) progress: Progress,
+    pub(crate) trouble: Option<Trouble>,
+    pub(crate) progress: Progress,
     /// The source's brokers. Their places here, which never change, give them their threads.
     nodes: Vec<i32>,
     held_bytes: usize,
@@ -58,7 +69,7 @@ pub(super) struct Board {
 
 impl Board {
     /// Takes the source's leaders.
-    pub(super) fn route(&mut self, source: &Metadata) {
+    pub(crate) fn route(&mut self, source: &Metadata) {
         let new = Vec::from_iter(source.brokers.iter().map(|broker| broker.id).filter(|id| !self.nodes.contains(id)));
         self.nodes.extend(new);
         for topic in &source.topics {
@@ -71,7 +82,7 @@ impl Board {
     }
 
     /// The time up to which the source is copied, and what holds the copy up.
-    pub(super) fn look(&mut self) -> (i64, Pulse) {
+    pub(crate) fn look(&mut self) -> (i64, Pulse) {
         let pulse = self.progress.look(&self.tracks, now_ms());
         (self.progress.copied_ms, pulse)
     }
@@ -94,10 +105,8 @@ impl Board {
 }
 
 #[derive(Default)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     board: Mutex<Board>,
-    /// Signals that bytes were released.
-    room: Condvar,
 }
 
 impl Shared {
@@ -106,9 +115,15 @@ impl Shared {
     }
 
     fn hold(&self, bytes: usize) -> Held<'_> {
-        let is_full = |board: &mut Board| board.held_bytes > 0 && board.held_bytes + bytes > HELD_BYTES_MAX;
-        self.room.wait_while(self.board(), is_full).unwrap_or_else(PoisonError::into_inner).held_bytes += bytes;
-        Held(self, bytes)
+        loop {
+            let mut board = self.board();
+            if board.held_bytes == 0 || board.held_bytes + bytes <= HELD_BYTES_MAX {
+                board.held_bytes += bytes;
+                return Held(self, bytes);
+            }
+            drop(board);
+            pause(LINGER / 10);
+        }
     }
 }
 
@@ -118,48 +133,48 @@ struct Held<'a>(&'a Shared, usize);
 impl Drop for Held<'_> {
     fn drop(&mut self) {
         self.0.board().held_bytes -= self.1;
-        self.0.room.notify_all();
     }
 }
 
 /// See the module documentation.
 #[derive(Default)]
-pub(super) struct Copier {
+pub(crate) struct Copier {
     shared: Arc<Shared>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<Job<()>>,
 }
 
 impl Copier {
-    pub(super) fn board(&self) -> MutexGuard<'_, Board> {
+    pub(crate) fn board(&self) -> MutexGuard<'_, Board> {
         self.shared.board()
     }
 
     /// [`Board::look`] for another thread.
-    pub(super) fn looker(&self) -> impl Fn() -> (i64, Pulse) + Send + use<> {
+    pub(crate) fn looker(&self) -> impl Fn() -> (i64, Pulse) + Send + use<> {
         let shared = Arc::clone(&self.shared);
         move || shared.board().look()
     }
 
     /// Starts the threads that are missing.
-    pub(super) fn staff(&mut self, clusters: &Clusters, run: Run) -> Outcome<()> {
-        if self.threads.iter().any(JoinHandle::is_finished) {
-            return Err(Trouble::failed("a copying thread has failed; the same command resumes"));
-        }
+    pub(crate) fn staff(&mut self, clusters: &Clusters, run: Run) -> Outcome<()> {
+        // A thread ends only when it is halted. The panic of one goes on here.
+        self.threads.retain(|thread| thread.result().is_none());
         self.board().is_halted = false;
         let wanted = self.board().nodes.len().min(THREADS_MAX);
         for place in self.threads.len()..wanted {
             let (source, target, shared) = (clusters.source.sibling(), clusters.target.sibling(), Arc::clone(&self.shared));
-            let work = move || Worker { shared: &shared, source, target, importer: Importer::new(run), ahead: BTreeMap::new() }.run(place);
-            let thread = std::thread::Builder::new().name(format!("copy-{place}")).spawn(work);
-            self.threads.push(thread.map_err(|error| Trouble::failed(format!("cannot start a thread: {error}")))?);
+            let work = move || {
+                let (ahead, sessions, portion) = Default::default();
+                Worker { shared: &shared, source, target, importer: Importer::new(run), ahead, sessions, portion }.run(place);
+            };
+            self.threads.push(world::spawn(format!("copy-{place}"), work)?);
         }
         Ok(())
     }
 
     /// Ends the threads and waits for their last appends.
-    pub(super) fn halt(&mut self) {
+    pub(crate) fn halt(&mut self) {
         self.board().is_halted = true;
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        self.threads.drain(..).for_each(Job::join);
     }
 }
 
@@ -183,10 +198,14 @@ struct Worker<'a> {
     importer: Importer,
     /// By broker, the fetch that it answers while the target writes the one before.
     ahead: BTreeMap<i32, Fetch>,
+    /// By broker, while no fetch is in flight.
+    sessions: BTreeMap<i32, Session>,
+    portion: Portion,
 }
 
 impl Worker<'_> {
     fn run(mut self, place: usize) {
+        let mut reroute_at = world::now();
         while !self.shared.board().is_halted {
             let nodes = Vec::from_iter(self.shared.board().nodes.iter().copied().skip(place).step_by(THREADS_MAX));
             for node in &nodes {
@@ -195,7 +214,10 @@ impl Worker<'_> {
                 if let Err(trouble) = self.find_ends(*node).and(self.check_epochs(*node)).and(self.copy(*node, wait)) {
                     self.shared.board().report(trouble);
                     pause(wait);
-                    if let Ok(metadata) = self.source.briefly(|source| source.metadata(Topics::All)) {
+                    if reroute_at <= world::now()
+                        && let Ok(metadata) = self.source.briefly(|source| source.metadata(Topics::All))
+                    {
+                        reroute_at = world::now() + REROUTE_EVERY;
                         self.shared.board().route(&metadata);
                     }
                 }
@@ -219,7 +241,15 @@ impl Worker<'_> {
         let copies: BTreeMap<_, _> = self.shared.board().led_by(node).filter_map(unchecked).collect();
         let epochs = |partition: &Partition| (copies[partition].0.last_epoch.max(0), copies[partition].1);
         let mut outcome = Ok(());
-        for (partition, found) in epoch_ends(&mut self.source, node, &Vec::from_iter(copies.keys().cloned()), epochs).on_source()? {
+        let ends = epoch_ends(&mut self.source, node, &Vec::from_iter(copies.keys().cloned()), epochs).on_source()?;
+        let last = |(partition, found): &(Partition, EpochEndOffset)| {
+            let (copy, _) = copies
+                .get(partition)
+                .filter(|(copy, _)| found.error_code == 0 && (copy.start + 1..=found.end_offset).contains(&copy.end))?;
+            Some((partition.clone(), copy.end - 1))
+        };
+        let alike = self.alike(ends.iter().filter_map(last).collect());
+        for (partition, found) in ends {
             let Some(&(copy, leader_epoch)) = copies.get(&partition) else { continue };
             if found.error_code != 0 {
                 outcome = Err(Trouble::Passing(format!("source: {}: {}", named(&partition), ErrorCode::from_code(found.error_code))));
@@ -227,13 +257,28 @@ impl Worker<'_> {
             }
             // The connection is about to carry other fetches.
             self.ahead.clear();
-            let is_sound = self.is_still_there(&partition, copy, found.end_offset)?;
+            let is_sound = alike.contains(&partition) || self.is_still_there(&partition, copy, found.end_offset)?;
             if let Some(track) = self.shared.board().tracks.get_mut(&partition).filter(|track| track.copy == Some(copy)) {
                 track.checked_in = Some(leader_epoch);
                 track.stopped = track.stopped.take().or((!is_sound).then(|| truncated(found.end_offset.clamp(0, copy.end))));
             }
         }
         outcome
+    }
+
+    /// The partitions in which both sides have the same records at these offsets, as far as a few round trips for all of them show that.
+    fn alike(&mut self, offsets: BTreeMap<Partition, i64>) -> BTreeSet<Partition> {
+        if offsets.len() < 2 {
+            return BTreeSet::new();
+        }
+        // The check of each single partition reports the errors.
+        let first =
+            |cluster: &mut Cluster| cluster.first_batches(offsets.clone(), self.portion.bytes()).inspect_err(|_| cluster.forget_routes());
+        let [ours, theirs] = [&mut self.target, &mut self.source].map(|cluster| first(cluster).unwrap_or_default());
+        let is_alike = |partition: &Partition, ours: &BatchHeader| {
+            ours.record_count > 0 && theirs.get(partition).is_some_and(|theirs| is_same(theirs, ours))
+        };
+        ours.into_iter().filter(|(partition, ours)| is_alike(partition, ours)).map(|(partition, _)| partition).collect()
     }
 
     /// Whether the source has the end of the copy, whose last leader epoch ends there at `epoch_end`. Beyond that the copy may have only
@@ -265,12 +310,21 @@ impl Worker<'_> {
             return Ok(());
         };
         let (shared, Fetch { asked, asked_ms, epochs }) = (self.shared, fetch);
-        let answer = self.source.take_batches(asked, |bytes| shared.hold(bytes * COPIES_OF_A_RESPONSE));
-        let (chunks, _held) = answer.inspect_err(|_| shared.board().distrust(node)).on_source()?;
+        // The time of a response counts from its first bytes, which leaves out the wait for records.
+        let answer = self.source.take_in(asked, |bytes| (shared.hold(bytes * COPIES_OF_A_RESPONSE), bytes, world::now()));
+        let lose = |_: &ClientError| (self.portion.shrink(), shared.board().distrust(node)).1;
+        let (chunks, (_held, size, began), session) = answer.inspect_err(lose).on_source()?;
+        self.portion.learn(size, world::since(began));
+        let mut session = session.unwrap_or_default();
+        if chunks.iter().any(|chunk| chunk.error != ErrorCode::None) {
+            session.renew();
+        }
+        self.sessions.insert(node, session);
         let (mut taken, mut parts, mut lost, mut outcome) = (Vec::new(), Vec::new(), BTreeMap::new(), Ok(()));
         let mut unproven = Vec::new();
         let (mut board, now_ms) = (shared.board(), now_ms());
-        for chunk in chunks {
+        let is_paused = board.is_paused;
+        for chunk in chunks.into_iter().filter(|_| !is_paused) {
             let track = board.tracks.get_mut(&chunk.partition).filter(|track| track.leader_epoch == epochs[&chunk.partition]);
             let Some(track) = track else { continue };
             match track.fetched(&chunk, asked_ms, now_ms) {
@@ -328,19 +382,20 @@ impl Worker<'_> {
     fn ask(&mut self, node: i32, pending: &[Chunk], wait: Duration) -> Outcome<Option<Fetch>> {
         let pending: BTreeMap<_, _> = pending.iter().map(|chunk| (&chunk.partition, chunk.next_offset)).collect();
         let board = self.shared.board();
-        let mut led = Vec::from_iter(board.led_by(node).filter(|(_, track)| !track.is_held_back()));
+        let mut led = Vec::from_iter(board.led_by(node).filter(|(_, track)| !track.is_held_back() && !board.is_paused));
         led.sort_by_key(|(_, track)| track.served_ms);
         let positions = Vec::from_iter(led.into_iter().filter_map(|(partition, track)| {
             let (offset, topic_id) = (*pending.get(partition).unwrap_or(&track.position()?), Uuid::from_bytes(track.address.topic.0));
             Some(Position { partition: partition.clone(), offset, topic_id, leader_epoch: track.leader_epoch })
         }));
-        let bytes = board.rate.map_or(RESPONSE_BYTES, |rate| (rate as usize / 4).min(RESPONSE_BYTES));
+        let bytes = board.rate.map_or(usize::MAX, |rate| rate as usize / 4).min(self.portion.bytes());
         drop(board);
         if positions.is_empty() {
             return Ok(None);
         }
         let (asked_ms, epochs) = (now_ms(), positions.iter().map(|position| (position.partition.clone(), position.leader_epoch)).collect());
-        let asked = self.source.ask_batches(node, positions, bytes, wait).inspect_err(|_| self.shared.board().distrust(node));
+        let session = self.sessions.remove(&node).unwrap_or_default();
+        let asked = self.source.ask_in(Some(session), node, positions, bytes, wait).inspect_err(|_| self.shared.board().distrust(node));
         Ok(Some(Fetch { asked: asked.on_source()?, asked_ms, epochs }))
     }
 
@@ -357,7 +412,7 @@ impl Worker<'_> {
                 Ok(state) => take(place, track, state),
                 Err(Refusal { code: ErrorCode::ProducerFenced, .. }) => return Err(Trouble::Replaced),
                 Err(Refusal { code, message }) if code.is_retriable() && code != ErrorCode::CorruptMessage => {
-                    track.copy = None;
+                    (track.copy, track.is_full) = (None, track.is_full || code == ErrorCode::KafkaStorageError);
                     outcome = Err(ClientError::kafka(code.code(), Some(&message), named(partition)));
                 }
                 Err(Refusal { code: ErrorCode::InvalidProducerIdMapping, message }) => {
@@ -382,20 +437,20 @@ impl Worker<'_> {
     }
 
     fn keep_rate(&self, bytes: usize) {
-        let (mut board, now) = (self.shared.board(), Instant::now());
+        let (mut board, now) = (self.shared.board(), world::now());
         let Some(rate) = board.rate.filter(|_| bytes > 0) else { return };
         let due = board.paid_at.unwrap_or(now).max(now);
         board.paid_at = Some(due + Duration::from_secs_f64(bytes as f64 / rate as f64));
         drop(board);
-        while Instant::now() < due && !self.shared.board().is_halted {
-            pause(due.saturating_duration_since(Instant::now()).min(POLL));
+        while world::now() < due && !self.shared.board().is_halted {
+            pause(due.saturating_duration_since(world::now()).min(POLL));
         }
     }
 }
 
 /// The batch at an offset or after it; `None` if the offset is out of range or at the end. A thread that holds bytes already passes no
 /// `shared`, because it could wait for itself.
-pub(super) fn first_batch(
+pub(crate) fn first_batch(
     shared: Option<&Shared>,
     cluster: &mut Cluster,
     partition: &Partition,

@@ -9,7 +9,7 @@ use super::track::Track;
 use super::trouble::TARGET;
 
 /// Errors hold the copy up once they have lasted this long. Those of an election pass sooner.
-const STUCK_MS: i64 = 10_000;
+pub(crate) const STUCK_MS: i64 = 10_000;
 /// A copy that moves on, but has not caught up, has overcome its errors after this time without one.
 const CALM_MS: i64 = STUCK_MS / 2;
 /// Most characters of a reason.
@@ -17,15 +17,19 @@ const WHY_MAX: usize = 400;
 
 /// See the module documentation. Times are milliseconds since 1970.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The copy has all that the source had at this time; 0 if it has never caught up.
-    pub(super) copied_ms: i64,
+    pub(crate) copied_ms: i64,
     /// Every topic that is to be copied has its tracks.
-    pub(super) has_all_topics: bool,
+    pub(crate) has_all_topics: bool,
     /// When the source last listed its topics.
-    pub(super) surveyed_ms: i64,
+    pub(crate) surveyed_ms: i64,
     /// The first thing that the operator must mend.
-    pub(super) obstacle: Option<String>,
+    pub(crate) obstacle: Option<String>,
+    /// A step that the source or the target refuses, which may be the cause of all other errors.
+    pub(crate) refusal: Option<String>,
+    /// A step beside the copying of batches that has been failing for a while.
+    pub(crate) failure: Option<String>,
     setback: Option<Setback>,
     /// The highest sum of the copy's log ends so far.
     offsets: i64,
@@ -41,18 +45,17 @@ struct Setback {
 
 impl Progress {
     /// Takes an error that may pass.
-    pub(super) fn fail(&mut self, why: &str, now_ms: i64) {
+    pub(crate) fn fail(&mut self, why: &str, now_ms: i64) {
         let first_ms = self.setback.as_ref().map_or(now_ms, |setback| setback.first_ms);
         self.setback = Some(Setback { first_ms, last_ms: now_ms, why: why.to_owned() });
     }
 
     /// Brings [`Progress::copied_ms`] up to date, and judges.
-    pub(super) fn look(&mut self, tracks: &BTreeMap<Partition, Track>, now_ms: i64) -> Pulse {
+    pub(crate) fn look(&mut self, tracks: &BTreeMap<Partition, Track>, now_ms: i64) -> Pulse {
         let wanted = || tracks.iter().filter(|(_, track)| !track.is_gone);
-        let caught_up_ms = wanted().map(|(_, track)| track.caught_up_ms).min();
-        // A standby's source may have no topic.
-        let caught_up_ms = caught_up_ms.or(Some(self.surveyed_ms).filter(|_| tracks.is_empty())).filter(|_| self.has_all_topics);
-        self.copied_ms = self.copied_ms.max(caught_up_ms.unwrap_or(0));
+        // A topic that is newer than the last listing has no track.
+        let caught_up_ms = wanted().map(|(_, track)| track.caught_up_ms).fold(self.surveyed_ms, i64::min);
+        self.copied_ms = self.copied_ms.max(if self.has_all_topics { caught_up_ms } else { 0 });
         let offsets = wanted().filter_map(|(_, track)| track.copy).fold(0_i64, |sum, copy| sum.saturating_add(copy.end));
         let has_moved = offsets > self.offsets;
         self.offsets = self.offsets.max(offsets);
@@ -62,13 +65,15 @@ impl Progress {
             self.fail(&format!("source: {} has no leader", named(partition)), now_ms);
         }
         let lasting = self.setback.as_ref().filter(|setback| now_ms - setback.first_ms >= STUCK_MS).map(|setback| &setback.why);
-        let lasting = lasting.map(|why| (if why.starts_with(TARGET) { Cause::Target } else { Cause::Source }, why));
-        let hold = lasting.or(self.obstacle.as_ref().map(|why| (Cause::Refusal, why)));
+        let side = |why: &String| if why.starts_with(TARGET) { Cause::Target } else { Cause::Source };
+        let [lasting, failure] = [lasting, self.failure.as_ref()].map(|why| why.map(|why| (side(why), why)));
+        let [refusal, obstacle] = [&self.refusal, &self.obstacle].map(|why| why.as_ref().map(|why| (Cause::Refusal, why)));
+        let hold = refusal.or(lasting).or(failure).or(obstacle);
         Pulse { at_ms: now_ms, hold: hold.map(|(cause, why)| Hold { cause, why: why.chars().take(WHY_MAX).collect() }) }
     }
 
     /// A topic's copy begins anew.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         (self.copied_ms, self.has_all_topics, self.offsets) = (0, false, 0);
     }
 }
@@ -90,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_oldest_partition_gives_the_age_and_a_lasting_error_the_hold() {
-        let progress = &mut Progress { has_all_topics: true, ..Progress::default() };
+        let progress = &mut Progress { has_all_topics: true, surveyed_ms: i64::MAX, ..Progress::default() };
         let gone = Track { is_gone: true, leader: -1, ..track(1, 0) };
         progress.fail("target: full", 1_000);
         assert_eq!(cause(progress, &[track(900, 1), track(2_000, 1), gone], 2_000), None);
@@ -105,7 +110,7 @@ mod tests {
     #[test]
     fn a_first_copy_overcomes_an_error_by_moving_on() {
         for (end, expected) in [(1, Some(Cause::Source)), (2, None)] {
-            let progress = &mut Progress { has_all_topics: true, ..Progress::default() };
+            let progress = &mut Progress { has_all_topics: true, surveyed_ms: i64::MAX, ..Progress::default() };
             progress.fail("source: gone", 1_000);
             assert_eq!(cause(progress, &[track(0, 1)], 1_000), None);
             assert_eq!(cause(progress, &[track(0, end)], 20_000), expected);

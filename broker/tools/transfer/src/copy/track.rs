@@ -10,44 +10,57 @@ use coreline_wire::record::{BatchHeader, Batches};
 
 /// How long a partition comes last in each fetch, after its leader has not returned its records.
 const COMES_LAST_MS: i64 = 60_000;
+const TRUNCATED: &str = "the source has truncated its log";
 
 /// See the module documentation. Times are milliseconds since 1970.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Track {
-    pub(super) address: TopicPartition,
+pub(crate) struct Track {
+    pub(crate) address: TopicPartition,
     /// The source's leader, -1 for none.
-    pub(super) leader: i32,
-    pub(super) leader_epoch: i32,
+    pub(crate) leader: i32,
+    pub(crate) leader_epoch: i32,
     /// The target's log; `None` until the target is asked, and after a failed append.
-    pub(super) copy: Option<LogState>,
+    pub(crate) copy: Option<LogState>,
     /// The source's leader epoch in which the copy is known to be a prefix of its log.
-    pub(super) checked_in: Option<i32>,
+    pub(crate) checked_in: Option<i32>,
     /// Where an empty copy begins, or one that has skipped deleted records goes on.
-    pub(super) first_offset: i64,
+    pub(crate) first_offset: i64,
     /// The copy has all that the source had at this time; 0 if this command has not seen that yet.
-    pub(super) caught_up_ms: i64,
+    pub(crate) caught_up_ms: i64,
     /// Counts the fetches whose gaps may have held a tombstone. A comparison settles them.
-    pub(super) doubts: u64,
+    pub(crate) doubts: u64,
     /// When it last got a part of the log that the source has compacted; 0 for never.
-    pub(super) gap_ms: i64,
+    pub(crate) gap_ms: i64,
     /// The topic's note tells of the doubts, so they outlast this command. Until then no gap is passed.
-    pub(super) is_doubt_noted: bool,
+    pub(crate) is_doubt_noted: bool,
     /// The first offset of an open transaction whose marker the source may have removed. The copy cannot go on from here.
-    pub(super) lacks_marker_of: Option<i64>,
+    pub(crate) lacks_marker_of: Option<i64>,
     /// When it last got batches. Those that have waited longest come first in a fetch. A time in the future puts it last.
-    pub(super) served_ms: i64,
+    pub(crate) served_ms: i64,
     /// Records that the source deletes before they are copied are skipped, as a standby has to.
-    pub(super) skips_deleted: bool,
+    pub(crate) skips_deleted: bool,
+    /// When this command began to copy it.
+    pub(crate) began_ms: i64,
+    /// The log start that the source has told last.
+    pub(crate) source_start: i64,
+    /// The copy's log start does not follow the source's beyond this offset.
+    pub(crate) keeps_from: Option<i64>,
+    /// The target had no room for the last append.
+    pub(crate) is_full: bool,
+    /// When it last got a batch of a transaction; 0 for never.
+    pub(crate) transaction_ms: i64,
+    /// A high watermark that the copy has yet to reach, and when it was asked for. A busy partition is seldom at its very end.
+    pub(crate) goal: Option<(i64, i64)>,
     /// The source no longer has its topic.
-    pub(super) is_gone: bool,
+    pub(crate) is_gone: bool,
     /// Why the copy cannot go on.
-    pub(super) stopped: Option<String>,
+    pub(crate) stopped: Option<String>,
 }
 
 /// What follows from a chunk.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// It has nothing new.
     Rest,
     Append(Part),
@@ -62,13 +75,13 @@ pub(super) enum Step {
 
 impl Track {
     /// Where to fetch; `None` while something else comes first.
-    pub(super) fn position(&self) -> Option<i64> {
+    pub(crate) fn position(&self) -> Option<i64> {
         let copy = self.copy.filter(|_| self.stopped.is_none() && self.checked_in == Some(self.leader_epoch))?;
         Some(if copy.end == 0 || self.skips_deleted { self.first_offset.max(copy.end) } else { copy.end })
     }
 
     /// Takes the answer to a fetch that was sent at `asked_ms`.
-    pub(super) fn fetched(&mut self, chunk: &Chunk, asked_ms: i64, now_ms: i64) -> Step {
+    pub(crate) fn fetched(&mut self, chunk: &Chunk, asked_ms: i64, now_ms: i64) -> Step {
         let Some(copy) = self.copy.filter(|_| self.position() == Some(chunk.offset)) else { return Step::Rest };
         match chunk.error {
             ErrorCode::None => {}
@@ -90,8 +103,14 @@ impl Track {
         if BatchHeader::parse(&chunk.batches).is_ok_and(|first| first.base_offset < copy.end) {
             return Step::Stop(truncated(copy.end));
         }
-        if chunk.next_offset == copy.end && chunk.log_start <= copy.start {
-            self.reached(chunk, asked_ms);
+        self.source_start = chunk.log_start.max(0);
+        let log_start = self.keeps_from.filter(|_| copy.end > 0).map_or(self.source_start, |kept| kept.min(self.source_start));
+        // What frees space must not wait behind what needs space.
+        if self.is_full && log_start.min(copy.end) > copy.start {
+            return Step::Append(Part { partition: self.address, expected_end: Some(copy.end), log_start, ..Part::default() });
+        }
+        if chunk.next_offset == copy.end && log_start <= copy.start {
+            self.reached(copy.end, chunk, asked_ms);
             return Step::Rest;
         }
         // The first batch may begin before the log start, so nothing is filled in ahead of it.
@@ -107,37 +126,54 @@ impl Track {
             return Step::Rest;
         }
         self.served_ms = now_ms;
+        if Batches::new(chunk.batches.clone()).flatten().any(|(header, _)| header.attributes.is_transactional()) {
+            self.transaction_ms = now_ms;
+        }
         let part = Part {
             partition: self.address,
             expected_end: Some(copy.end),
             batches: chunk.batches.clone(),
             fill_to: chunk.next_offset,
-            log_start: chunk.log_start.max(0),
+            log_start,
         };
         if passes_gap && copy.last_stable < copy.end { Step::AppendIfMarkersStay(part) } else { Step::Append(part) }
     }
 
     /// Whether the copy waits for its doubts to be noted.
-    pub(super) fn is_held_back(&self) -> bool {
+    pub(crate) fn is_held_back(&self) -> bool {
         self.doubts > 0 && !self.is_doubt_noted
     }
 
     /// Takes the target's answer to the append of a chunk that was fetched in `leader_epoch`.
-    pub(super) fn appended(&mut self, state: LogState, chunk: &Chunk, leader_epoch: i32, asked_ms: i64) {
+    pub(crate) fn appended(&mut self, state: LogState, chunk: &Chunk, leader_epoch: i32, asked_ms: i64) {
         (self.copy, self.checked_in) = (Some(state), state.is_applied.then_some(leader_epoch));
         if state.is_applied {
-            self.reached(chunk, asked_ms);
+            self.is_full = false;
+            self.reached(state.end, chunk, asked_ms);
         }
     }
 
-    fn reached(&mut self, chunk: &Chunk, asked_ms: i64) {
-        if (0..=chunk.next_offset).contains(&chunk.high_watermark) {
-            self.caught_up_ms = asked_ms;
+    fn reached(&mut self, end: i64, chunk: &Chunk, asked_ms: i64) {
+        let newest = Some((chunk.high_watermark, asked_ms)).filter(|(goal, _)| *goal >= 0);
+        for (_, ms) in [self.goal, newest].into_iter().flatten().filter(|(goal, _)| *goal <= end) {
+            self.caught_up_ms = self.caught_up_ms.max(ms);
         }
+        self.goal = [self.goal, newest].into_iter().flatten().find(|(goal, _)| *goal > end);
+    }
+
+    /// Whether it is stopped, or has neither caught up nor got a batch since this time.
+    pub(crate) fn stands_still_since(&self, since_ms: i64, now_ms: i64) -> bool {
+        let is_moving = (since_ms..=now_ms).contains(&self.served_ms) && self.copy.is_some();
+        self.stopped.is_some() || self.caught_up_ms < since_ms && !is_moving
+    }
+
+    /// Whether it is stopped because it has records that the source lacks.
+    pub(crate) fn is_ahead(&self) -> bool {
+        self.stopped.as_ref().is_some_and(|why| why.starts_with(TRUNCATED))
     }
 
     /// Takes the bounds of the source's log, after it found `offset` out of range.
-    pub(super) fn located(&mut self, offset: i64, start: i64, end: i64) {
+    pub(crate) fn located(&mut self, offset: i64, start: i64, end: i64) {
         match self.copy.filter(|_| self.position() == Some(offset)) {
             Some(LogState { end: 0, .. }) => self.first_offset = start,
             Some(copy) if self.skips_deleted && offset < start && copy.last_stable == copy.end => self.first_offset = start,
@@ -150,19 +186,19 @@ impl Track {
 }
 
 /// Why a source with these offsets cannot continue a copy that ends at `offset`.
-pub(super) fn lost_records(offset: i64, source: Range<i64>) -> Option<String> {
+pub(crate) fn lost_records(offset: i64, source: Range<i64>) -> Option<String> {
     if offset < source.start {
         return Some(format!("the source deleted offsets {offset} to {} before they were copied", source.start - 1));
     }
     (offset > source.end).then(|| truncated(source.end))
 }
 
-pub(super) fn old_format(offset: i64) -> String {
+pub(crate) fn old_format(offset: i64) -> String {
     format!("offset {offset} has message format 0 or 1; delete the old records on the source")
 }
 
-pub(super) fn truncated(offset: i64) -> String {
-    format!("the source has truncated its log near offset {offset}, and lost records that were copied")
+pub(crate) fn truncated(offset: i64) -> String {
+    format!("{TRUNCATED} near offset {offset}, and lost records that were copied")
 }
 
 /// Whether an offset of the chunk has no record.
