@@ -141,13 +141,13 @@ impl SimulatedBroker {
         // A new process knows nothing of the other clocks.
         time::follow(None);
         let mut endpoint = Endpoint { name: LISTENER.into(), host: "broker".into(), port: 9092 };
+        let bound = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        let listener = &config.client_listeners()[0];
+        if let Some(address) = listener.advertised(bound(listener.bind_address().port)) {
+            (endpoint.host, endpoint.port) = (address.host, address.port);
+        }
         let mut peers = Vec::new();
         if let Some((network, _)) = cluster {
-            let bound = |port| SocketAddr::from(([127, 0, 0, 1], port));
-            let listener = &config.client_listeners()[0];
-            if let Some(address) = listener.advertised(bound(listener.bind_address().port)) {
-                (endpoint.host, endpoint.port) = (address.host, address.port);
-            }
             let (address, mut incarnation) = (config.cluster_address(bound(config.cluster_bind_address().port)).to_string(), [0; 16]);
             random::fill(&mut incarnation).map_err(no_randomness)?;
             let parts = network.of_shards(&address, shards).into_iter().zip(0..);

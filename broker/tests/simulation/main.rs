@@ -13,6 +13,7 @@ mod import;
 mod lone_clients;
 mod membership;
 mod seeds;
+mod sites;
 mod world;
 
 #[global_allocator]

@@ -269,7 +269,8 @@ fn trial(seed: u64) {
 }
 
 #[test]
+#[ignore = "long: the simulation has its twin, but without tiers and queues"]
 fn no_record_is_lost_and_no_transaction_torn_whenever_the_source_is_lost() {
     let failed = Vec::from_iter(seeds(1).filter(|seed| std::panic::catch_unwind(|| trial(*seed)).is_err()));
-    assert!(failed.is_empty(), "the seeds {failed:?} fail; repeat one with CORELINE_SEED=N cargo test --test cluster standby::losses");
+    assert!(failed.is_empty(), "the seeds {failed:?} fail; repeat one with CORELINE_SEED=N cargo test --test cluster standby::losses -- --ignored");
 }

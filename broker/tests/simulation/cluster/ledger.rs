@@ -10,7 +10,7 @@ pub(super) const TOPIC: &str = "ledger";
 pub(super) const PARTITIONS: i32 = 3;
 
 /// The number of a transaction, and the number of one of its records.
-pub(super) type Entry = (usize, usize);
+pub(crate) type Entry = (usize, usize);
 /// The records of a partition that a reader of committed records gets, by offset.
 pub(super) type Visible = BTreeMap<i64, Entry>;
 

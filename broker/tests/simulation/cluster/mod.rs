@@ -42,7 +42,7 @@ mod share_starts;
 mod sick_nodes;
 mod streams;
 mod tier;
-mod transaction_requests;
+pub(crate) mod transaction_requests;
 mod transactional;
 mod transactions;
 

@@ -14,17 +14,17 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
 };
 
-use super::client::{Client, Failed, TIMEOUT, checked, text};
+use super::client::{Client, Failed, Network, TIMEOUT, checked, text};
 use super::ledger::{Entry, Visible};
 use super::nodes::Nodes;
 
 /// One instance of a transactional producer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Instance {
-    pub(super) id: &'static str,
+pub(crate) struct Instance {
+    pub(crate) id: &'static str,
     /// Transaction version 2: batches add their partitions, and every end raises the epoch.
-    pub(super) raises: bool,
-    pub(super) producer: (i64, i16),
+    pub(crate) raises: bool,
+    pub(crate) producer: (i64, i16),
 }
 
 /// The result of a fetch of committed records.
@@ -37,17 +37,17 @@ pub(super) struct Committed {
 }
 
 impl Instance {
-    pub(super) fn new(id: &'static str, raises: bool) -> Instance {
+    pub(crate) fn new(id: &'static str, raises: bool) -> Instance {
         Instance { id, raises, producer: (-1, -1) }
     }
 
-    pub(super) async fn coordinator(self, client: &mut Client<Nodes>) -> Result<String, Failed> {
+    pub(crate) async fn coordinator(self, client: &mut Client<impl Network>) -> Result<String, Failed> {
         let found = client.call_any(3, &FindCoordinatorRequest::default().with_key(text(self.id)).with_key_type(1), TIMEOUT).await?;
         checked(found.error_code).map(|()| format!("{}:{}", &*found.host, found.port))
     }
 
     /// InitProducerId, with its producer id and epoch if it has them.
-    pub(super) async fn init(self, client: &mut Client<Nodes>, coordinator: &str, timeout_ms: i32) -> Result<Instance, Failed> {
+    pub(crate) async fn init(self, client: &mut Client<impl Network>, coordinator: &str, timeout_ms: i32) -> Result<Instance, Failed> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(self.id).into()))
             .with_transaction_timeout_ms(timeout_ms)
@@ -57,7 +57,7 @@ impl Instance {
         checked(response.error_code).map(|()| Instance { producer: (*response.producer_id, response.producer_epoch), ..self })
     }
 
-    pub(super) async fn add(self, client: &mut Client<Nodes>, coordinator: &str, topic: &str, partition: i32) -> Result<(), Failed> {
+    pub(crate) async fn add(self, client: &mut Client<impl Network>, coordinator: &str, topic: &str, partition: i32) -> Result<(), Failed> {
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(text(self.id).into())
             .with_v3_and_below_producer_id(self.producer.0.into())
@@ -70,7 +70,7 @@ impl Instance {
     }
 
     /// Adds the group that has the name of its id.
-    pub(super) async fn add_offsets(self, client: &mut Client<Nodes>, coordinator: &str) -> Result<(), Failed> {
+    pub(crate) async fn add_offsets(self, client: &mut Client<impl Network>, coordinator: &str) -> Result<(), Failed> {
         let request = AddOffsetsToTxnRequest::default()
             .with_transactional_id(text(self.id).into())
             .with_producer_id(self.producer.0.into())
@@ -79,7 +79,7 @@ impl Instance {
         checked(client.call(coordinator, 3, &request, TIMEOUT).await?.error_code)
     }
 
-    pub(super) async fn commit_offset(self, client: &mut Client<Nodes>, topic: &str, offset: i64) -> Result<(), Failed> {
+    pub(crate) async fn commit_offset(self, client: &mut Client<impl Network>, topic: &str, offset: i64) -> Result<(), Failed> {
         let partitions = vec![TxnOffsetCommitRequestPartition::default().with_committed_offset(offset)];
         let request = TxnOffsetCommitRequest::default()
             .with_transactional_id(text(self.id).into())
@@ -92,9 +92,9 @@ impl Instance {
     }
 
     /// Produces a batch, and returns its base offset. Each entry is the key and the value of a record.
-    pub(super) async fn produce(
+    pub(crate) async fn produce(
         self,
-        client: &mut Client<Nodes>,
+        client: &mut Client<impl Network>,
         to: (&str, i32),
         sequence: i32,
         entries: &[Entry],
@@ -116,7 +116,7 @@ impl Instance {
     }
 
     /// EndTxn. Returns the instance that runs the next transaction.
-    pub(super) async fn end(self, client: &mut Client<Nodes>, coordinator: &str, commits: bool) -> Result<Instance, Failed> {
+    pub(crate) async fn end(self, client: &mut Client<impl Network>, coordinator: &str, commits: bool) -> Result<Instance, Failed> {
         let request = EndTxnRequest::default()
             .with_transactional_id(text(self.id).into())
             .with_producer_id(self.producer.0.into())
