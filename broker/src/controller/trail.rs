@@ -103,7 +103,7 @@ fn changes(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Change> {
                         add("promote-site", &image.cluster_id, format!("promotion {}", site.promotions()));
                     }
                     ImportRecord::Site(_) | ImportRecord::Close(..) | ImportRecord::Run(_) | ImportRecord::Reborn(..) => {}
-                    ImportRecord::Locked(_) | ImportRecord::Settle(..) | ImportRecord::Fork(..) => {}
+                    ImportRecord::Locked(_) | ImportRecord::Settle(..) | ImportRecord::Fork(..) | ImportRecord::Gap(..) => {}
                 }
             }
             MetadataRecord::RemoveTopic { id } => {

@@ -11,6 +11,8 @@
 //! As in Kafka, a special value unknown to the version returns UNSUPPORTED_VERSION, and a duplicate partition INVALID_REQUEST. If no record
 //! is that recent, the offset is -1 without an error. The special values of tiered storage return -1 for a partition
 //! without uploaded records.
+//!
+//! Diverges: tagged fields of Coreline's own ask when records have arrived, and where takeovers have left gaps.
 
 use std::rc::Rc;
 
@@ -24,6 +26,7 @@ use coreline_wire::TopicPartition;
 use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::LeaderEpoch;
+use coreline_wire::message::{gaps, import};
 use hashbrown::HashSet;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -49,7 +52,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let version = ctx.api_version;
     let committed_only = request.isolation_level == super::fetch::READ_COMMITTED;
     let (image, gate) = (shard.image(), shard.gate(ctx));
+    let has_epochs = ctx.api_version >= 4 && !super::standby_gate::takes_any_epoch(shard, ctx);
     let mut pace = Pace::new();
+    let asks_arrival = request.unknown_tagged_fields.contains_key(&import::ARRIVAL_TAG);
     let mut seen = HashSet::new();
     let mut twice = HashSet::new();
     for topic in &request.topics {
@@ -77,8 +82,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 None => Some(ErrorCode::UnknownTopicOrPartition),
                 Some(topic) => {
                     let partition = TopicPartition { topic: topic.id, partition: p.partition_index };
-                    let current_leader_epoch = LeaderEpoch::new(if version >= 4 { p.current_leader_epoch } else { -1 });
-                    parts.push((place, partition, OffsetQuery { partition, timestamp: p.timestamp, current_leader_epoch, committed_only }));
+                    let current_leader_epoch = LeaderEpoch::new(if has_epochs { p.current_leader_epoch } else { -1 });
+                    let timestamp = if asks_arrival { marker::arrival_of(p.timestamp) } else { p.timestamp };
+                    parts.push((place, partition, OffsetQuery { partition, timestamp, current_leader_epoch, committed_only }));
                     None
                 }
             };
@@ -99,7 +105,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     // A duplicate partition has one result.
     let mut answered = HashSet::new();
     let mut response = ListOffsetsResponse::default();
+    let (client, now_ms) = (super::offset_fetch::client_key(ctx), coreline_dataplane::time::monotonic_ms());
     for topic in &request.topics {
+        let id = image.topic_id(&topic.name);
         let mut out = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
         for p in &topic.partitions {
             pace.step().await;
@@ -108,16 +116,28 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             if twice.contains(&key) && !answered.insert(key) {
                 continue;
             }
+            if let Some(topic) = id.filter(|_| found.error.is_ok() && found.offset.get() >= 0 && !asks_arrival) {
+                shard.lifecycle.told.note(TopicPartition { topic, partition: p.partition_index }, client, found.offset, now_ms);
+            }
             out.partitions.push(
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(p.partition_index)
                     .with_error_code(found.error.for_version(ApiKey::ListOffsets, version).code())
                     .with_timestamp(found.timestamp)
                     .with_offset(found.offset.get())
-                    .with_leader_epoch(if version >= 4 { found.leader_epoch.get() } else { -1 }),
+                    .with_leader_epoch(if has_epochs { found.leader_epoch.get() } else { -1 }),
             );
         }
         response.topics.push(out);
+    }
+    if request.unknown_tagged_fields.contains_key(&gaps::TAG) {
+        let (mut all, mut named) = (gaps::Answer::new(), HashSet::new());
+        for topic in request.topics.iter().filter(|topic| named.insert(&topic.name) && gate.topic(&topic.name)) {
+            let own = image.topic_id(&topic.name).and_then(|id| image.imports.gaps.get(&id));
+            all.extend(own.iter().flat_map(|own| own.iter()).map(|(partition, gaps)| ((topic.name.to_string(), *partition), *gaps)));
+            pace.steps(1 + own.map_or(0, |own| own.len())).await;
+        }
+        response.unknown_tagged_fields.insert(gaps::TAG, import::encode(&all));
     }
     pace.steps(outcomes_len / 2).await;
     codec::encode(ctx, &response)

@@ -21,6 +21,7 @@ use coreline_wire::message::site::Look;
 use coreline_wire::message::standby::{CredentialsResponse, ForkResponse, Keys, Login, TOPIC, TailKind};
 use coreline_wire::record::Batches;
 use coreline_wire::record::crc32c::crc32c;
+use futures_util::{StreamExt, stream};
 
 use super::admin::{announce, submit, wrong_answer};
 use super::import_control::{answer, respond};
@@ -30,6 +31,9 @@ use crate::controller::{ApiError, ControllerRequest, ControllerResponse};
 
 /// Time between two looks at the commits that are under way.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
+
+/// Users that the controller is asked to replace side by side.
+const USERS_AT_ONCE: usize = 16;
 
 /// Whoever has the keys can guess passwords without the broker, so this needs as much as setting them does.
 pub(super) async fn credentials(shard: &Shard, ctx: &RequestContext, known: Option<u32>) -> HandlerResult {
@@ -65,12 +69,39 @@ pub(super) async fn set_credentials(shard: &Shard, ctx: &RequestContext, all: Ve
         mechanism: ScramMechanism::from_code(code),
         credential: keys.map(credential),
     };
-    let request = ControllerRequest::Security(SecurityRequest::AlterCredentials(all.into_iter().map(change).collect()));
-    let ControllerResponse::Security(SecurityResponse::AlterCredentials(results)) = submit(shard, ctx, request).await? else {
-        return Err(wrong_answer());
-    };
+    let (image, mut others, mut requests) = (shard.image(), Vec::new(), Vec::new());
+    for change in all.into_iter().map(change) {
+        match replacement(image.security.users.get(change.user.as_str()).into_iter().flat_map(|user| user.credentials()), &change) {
+            Some(whole) => requests.push(SecurityRequest::ReplaceUser(whole)),
+            None => others.push(change),
+        }
+    }
+    requests.extend((!others.is_empty()).then_some(SecurityRequest::AlterCredentials(others)));
+    let answers = stream::iter(requests).map(|request| submit(shard, ctx, ControllerRequest::Security(request))).buffered(USERS_AT_ONCE);
+    let mut results = Vec::new();
+    for answer in answers.collect::<Vec<_>>().await {
+        let ControllerResponse::Security(SecurityResponse::AlterCredentials(some)) = answer? else { return Err(wrong_answer()) };
+        results.extend(some);
+    }
     let named = |user: String, error: ApiError| ApiError::new(error.code, format!("user '{user}': {}", error.message.unwrap_or_default()));
     results.into_iter().try_for_each(|(user, result)| result.map_err(|error| named(user, error))).map(|()| Imports::default())
+}
+
+/// All credentials of a user after a change that takes one of its `present` ones away, which has to end its sessions and tokens. `None` if
+/// the change only adds one, or removes the last: that ends them too, and leaves the user's ACLs to the copy.
+fn replacement<'a>(
+    present: impl Iterator<Item = (ScramMechanism, &'a Credential)>,
+    change: &CredentialChange,
+) -> Option<Vec<CredentialChange>> {
+    let (changed, kept): (Vec<_>, Vec<_>) = present.partition(|(mechanism, _)| Some(*mechanism) == change.mechanism);
+    let keep = |(mechanism, credential): (_, &Credential)| CredentialChange {
+        user: change.user.clone(),
+        mechanism: Some(mechanism),
+        credential: Some(credential.clone()),
+    };
+    let is_taken = changed.first().is_some_and(|(_, old)| Some(*old) != change.credential.as_ref());
+    let whole = Vec::from_iter(kept.into_iter().map(keep).chain(change.credential.is_some().then(|| change.clone())));
+    (is_taken && !whole.is_empty()).then_some(whole)
 }
 
 pub(super) fn look(shard: &Shard) -> HandlerResult {
@@ -90,6 +121,12 @@ pub(super) fn removed(shard: &Shard, mut topics: Vec<TopicId>) -> HandlerResult 
 pub(super) fn fork_of(shard: &Shard, id: TopicPartition) -> HandlerResult {
     let fork = shard.image().imports.standby.bounds.get(&id.topic).and_then(|bounds| bounds.forks.get(&id.partition).copied());
     respond(&ForkResponse::Ok(fork))
+}
+
+pub(super) async fn room(shard: &Shard) -> HandlerResult {
+    let room = shard.partitions.room_to_keep(shard.config.log_dir_lost_max_bytes.unsigned_abs()).await;
+    let why = |error| format!("Node {} cannot write to lost/tails/: {error}", shard.node_id());
+    respond(&room.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, why(error))))
 }
 
 pub(super) async fn keep(
@@ -140,4 +177,33 @@ pub(super) async fn drain_commits(shard: &Rc<Shard>, ms: u32) -> Result<Imports,
     }
     pauses.end(time::monotonic_us(), run);
     Err(ApiError::new(ErrorCode::RequestTimedOut, "A commit still lacks markers, or a transaction coordinator is loading."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_that_ends_replaces_the_user_unless_it_is_the_last() {
+        let key = |iterations| {
+            let [salt, stored_key, server_key] = [Vec::new(), Vec::new(), Vec::new()].map(Secret::new);
+            Credential { salt, iterations, stored_key, server_key }
+        };
+        for (present, new, expected) in [
+            ([None, None], Some(1), None),
+            ([None, Some(2)], Some(1), None),
+            ([Some(1), Some(2)], Some(1), None),
+            ([Some(1), None], None, None),
+            ([Some(1), None], Some(3), Some(vec![3])),
+            ([Some(1), Some(2)], Some(3), Some(vec![2, 3])),
+            ([Some(1), Some(2)], None, Some(vec![2])),
+        ] {
+            let keys = present.map(|iterations| iterations.map(key));
+            let own = ScramMechanism::ALL.into_iter().zip(&keys).filter_map(|(mechanism, key)| Some((mechanism, key.as_ref()?)));
+            let change = CredentialChange { user: "ann".into(), mechanism: Some(ScramMechanism::ALL[0]), credential: new.map(key) };
+            let whole =
+                replacement(own, &change).map(|all| Vec::from_iter(all.into_iter().filter_map(|one| Some(one.credential?.iterations))));
+            assert_eq!(whole, expected, "{present:?} {new:?}");
+        }
+    }
 }

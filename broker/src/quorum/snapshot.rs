@@ -7,9 +7,8 @@
 //! length as a u64, and a magic. Version 3 is written once there are users or rights: the bytes of version 1 or 2, then the security
 //! records in the same way. Version 4 adds the imports likewise, once there has been one, and version 5 the records of the schema
 //! registry, once it is used. Version 6 adds those of tiered storage, and version 7 the deletions, once they have records of their own.
-//! Version 8 adds the slacks, once there has been one, version 9 what a standby has, and version 10 what a live site remembers.
-//! The bytes name their version themselves,
-//! because they also travel between nodes.
+//! Version 8 adds the slacks, once there has been one, version 9 what a standby has, version 10 what a live site remembers, and version 11
+//! the gaps of takeovers. The bytes name their version themselves, because they also travel between nodes.
 //!
 //! In every version the deleted topics come first, where earlier releases overlook them: rkyv reads from the end.
 
@@ -38,7 +37,7 @@ use super::snapshot_cluster::ClusterContent;
 use super::stored::{StoredLogId, StoredMembershipConfig};
 
 /// Newest version of the content that this build reads and writes.
-pub(crate) const CONTENT_VERSION: u32 = 9;
+pub(crate) const CONTENT_VERSION: u32 = 11;
 /// The end of version 2. Version 1 ends with the length of a short list, so never with this.
 const CLUSTER_MAGIC: &[u8; 8] = b"CLQSvrs2";
 /// The end of version 3.
@@ -57,6 +56,8 @@ const SLACKS_MAGIC: &[u8; 8] = b"CLQSvrs8";
 const STANDBY_MAGIC: &[u8; 8] = b"CLQSvrs9";
 /// The end of version 10.
 const SITE_MAGIC: &[u8; 8] = b"CLQSvr10";
+/// The end of version 11.
+const GAPS_MAGIC: &[u8; 8] = b"CLQSvr11";
 /// The start of a snapshot with the deleted topics. Their length as a u64 follows, then they in postcard, then zeros up to [`ALIGNMENT`].
 const REMOVED_MAGIC: &[u8; 8] = b"CLQSgone";
 /// What rkyv needs of the place of its bytes.
@@ -67,6 +68,7 @@ pub const CONTENT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The version of encoded content.
 pub fn version_of(bytes: &[u8]) -> u32 {
     match bytes.last_chunk() {
+        Some(GAPS_MAGIC) => 11,
         Some(SITE_MAGIC) => 10,
         Some(STANDBY_MAGIC) => 9,
         Some(SLACKS_MAGIC) => 8,
@@ -224,12 +226,16 @@ impl SnapshotContent {
         if self.imports.site != Default::default() {
             append_part(&mut bytes, &self.imports.site, SITE_MAGIC);
         }
+        if !self.imports.gaps.is_empty() {
+            append_part(&mut bytes, &self.imports.gaps, GAPS_MAGIC);
+        }
         bytes
     }
 
     /// Decodes untrusted bytes. The error is a message.
     pub fn from_bytes(bytes: &[u8]) -> Result<SnapshotContent, String> {
         let invalid = |why: &dyn std::fmt::Display| format!("the metadata snapshot is invalid: {why}");
+        let (bytes, gaps) = take_part(bytes, GAPS_MAGIC).map_err(|why| invalid(&format!("its part for gaps: {why}")))?;
         let (bytes, site) = take_part(bytes, SITE_MAGIC).map_err(|why| invalid(&format!("its part for a live site: {why}")))?;
         let (bytes, standby) = take_part(bytes, STANDBY_MAGIC).map_err(|why| invalid(&format!("its part for a standby: {why}")))?;
         let (bytes, slacks) = take_part(bytes, SLACKS_MAGIC).map_err(|why| invalid(&format!("its part for slacks: {why}")))?;
@@ -249,6 +255,7 @@ impl SnapshotContent {
             imports: Arc::new(ImportImage {
                 standby: standby.unwrap_or_default(),
                 site: site.unwrap_or_default(),
+                gaps: gaps.unwrap_or_default(),
                 ..imports.unwrap_or_default()
             }),
             schemas: schemas.unwrap_or_default(),
@@ -534,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn the_forks_of_a_promoted_standby_survive_a_snapshot() {
+    fn the_forks_and_gaps_of_a_promoted_standby_survive_a_snapshot() {
         use coreline_metadata::{import::ImportRecord, record::MetadataRecord};
         let mut image = sample();
         let (id, fork) = (image.topic_id("a").expect("it exists"), coreline_wire::message::standby::Fork { offset: 7, last_epoch: 3 });
@@ -543,6 +550,11 @@ mod tests {
         let bytes = content(&image).to_bytes();
         let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
         assert_eq!((version_of(&bytes), read.imports.standby.bounds[&id].forks[&0]), (9, fork));
+        let record = MetadataRecord::Import(ImportRecord::Gap(id, vec![(0, 7..20)]));
+        coreline_metadata::replay::replay_batch(&mut image, &mut Default::default(), &[record]);
+        let bytes = content(&image).to_bytes();
+        let read = SnapshotContent::from_bytes(&bytes).and_then(|content| content.to_image()).expect("it is read");
+        assert_eq!((version_of(&bytes), read.imports.gaps[&id][&0].count_beside(0..25)), (CONTENT_VERSION, 12));
     }
 
     #[test]

@@ -36,6 +36,7 @@ mod latency;
 mod links;
 mod migrate;
 mod migrate_back;
+mod migrate_defaults;
 mod migrate_gaps;
 mod migrate_sources;
 mod migrate_waves;

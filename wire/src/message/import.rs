@@ -32,6 +32,12 @@ pub const RETIRED_PRODUCER: i64 = 1 << 62;
 /// The partition of an append's last part, which has a checksum in place of batches. Earlier releases answer it as an unknown partition.
 const SEAL: TopicPartition = TopicPartition { topic: TopicId([0; 16]), partition: -1 };
 
+/// The partition of the part before that, which has the [`Arrival`] of each other part. It needs the feature `standby.version`.
+const ARRIVALS: TopicPartition = TopicPartition { partition: -2, ..SEAL };
+/// A tagged field of ListOffsets, which needs the same feature. Each timestamp of the request is then an offset. The answer has a time by
+/// which that record had come to the cluster, or -1, and the offset up to which the same is known of the later ones.
+pub const ARRIVAL_TAG: i32 = 17_233;
+
 /// Numbers the commands that have imported into a cluster, from 1. A closed topic obeys one run; all others get PRODUCER_FENCED.
 pub type Run = u64;
 
@@ -236,6 +242,34 @@ pub struct Part {
     pub fill_to: i64,
     /// The log start then rises to this offset, but not beyond the log end. It may lie inside a batch.
     pub log_start: i64,
+    /// When the batches came to their first cluster.
+    #[serde(skip)]
+    pub arrival: Arrival,
+}
+
+/// The time from which a topic without a `retention.ms` of its own counts the age of late records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Arrival {
+    /// They are new, or nobody knows.
+    #[default]
+    Now,
+    /// The source has had them since this time at the latest, and keeps them by the same rule.
+    By(i64),
+    /// The same, or without a time they were punctual. Those that have expired by their timestamps count as new, so that they stay.
+    UnlessExpired(Option<i64>),
+}
+
+impl Arrival {
+    /// The time for a batch with this largest timestamp. `before_ms` is that of the batch before it.
+    pub fn of_batch(self, newest_ms: i64, before_ms: Option<i64>, retention_ms: i64, now_ms: i64) -> Option<i64> {
+        match self {
+            Arrival::Now => None,
+            // A segment has one time, and a shrink puts older records behind newer ones.
+            Arrival::By(ms) => before_ms.max(Some(ms)),
+            Arrival::UnlessExpired(_) if newest_ms < 0 || (0..now_ms.saturating_sub(newest_ms)).contains(&retention_ms) => None,
+            Arrival::UnlessExpired(ms) => ms.or(Some(newest_ms)),
+        }
+    }
 }
 
 /// A partition after its [`Part`].
@@ -291,8 +325,14 @@ impl Append {
     /// The request body with its checksum, in pieces.
     pub fn encode(&self) -> Vec<Bytes> {
         let mut sealed = self.clone();
+        sealed.parts.extend(self.arrivals().map(|batches| Part { partition: ARRIVALS, batches, ..Part::default() }));
         sealed.parts.push(Part { partition: SEAL, batches: Bytes::copy_from_slice(&self.checksum()), ..Part::default() });
         sealed.pieces()
+    }
+
+    fn arrivals(&self) -> Option<Bytes> {
+        let all = || self.parts.iter().map(|part| part.arrival);
+        all().any(|arrival| arrival != Arrival::Now).then(|| encode(&Vec::from_iter(all())))
     }
 
     fn pieces(&self) -> Vec<Bytes> {
@@ -303,7 +343,7 @@ impl Append {
     /// Covers all that the checksums of the batches leave out.
     fn checksum(&self) -> [u8; 4] {
         let places = Vec::from_iter(self.parts.iter().map(|part| (part.batches.len(), PlaceSum::of(&part.batches))));
-        crc32c(&encode(&(self, places))).to_be_bytes()
+        crc32c(&[encode(&(self, places)), self.arrivals().unwrap_or_default()].concat()).to_be_bytes()
     }
 
     /// Reads a request body, and compares it with its checksum. Earlier releases send none. The batches share its memory.
@@ -317,7 +357,11 @@ impl Append {
         }
         append.parts.iter_mut().zip(sizes).for_each(|(part, size)| part.batches = body.split_to(size));
         // It is known by its size, which no batch has: a changed bit can shift the other fields, but the sizes have added up.
-        if append.parts.pop_if(|last| last.batches.len() == size_of::<u32>()).is_some_and(|seal| *seal.batches != append.checksum()) {
+        let seal = append.parts.pop_if(|last| last.batches.len() == size_of::<u32>());
+        if let Some(arrivals) = append.parts.pop_if(|last| last.partition == ARRIVALS) {
+            append.parts.iter_mut().zip(decode::<Vec<Arrival>>(&arrivals.batches)?).for_each(|(part, arrival)| part.arrival = arrival);
+        }
+        if seal.is_some_and(|seal| *seal.batches != append.checksum()) {
             return Err(Malformed("it does not match its checksum".to_owned()));
         }
         Ok(append)
@@ -341,10 +385,27 @@ mod tests {
     #[test]
     fn an_append_survives_its_encoding_and_no_cut_of_it_is_read() {
         let part = |batches: &'static [u8]| Part { expected_end: Some(7), batches: Bytes::from_static(batches), ..Part::default() };
-        let append = Append { run: 3, timeout_ms: 500, parts: vec![part(b"first"), part(b""), part(b"third")] };
+        let append =
+            Append { run: 3, timeout_ms: 500, parts: vec![part(b"first"), part(b""), Part { arrival: Arrival::By(9), ..part(b"third") }] };
         let body = Bytes::from(append.encode().concat());
         assert_eq!(Append::decode(body.clone()), Ok(append));
         assert!((0..body.len()).all(|cut| Append::decode(body.slice(..cut)).is_err()));
+    }
+
+    #[test]
+    fn a_copy_keeps_its_arrival_and_no_guess_lets_an_expired_record_go() {
+        for (arrival, newest_ms, before_ms, retention_ms, expected) in [
+            (Arrival::Now, 950, None, 100, None),
+            (Arrival::By(960), 5, Some(940), 100, Some(960)),
+            (Arrival::By(910), 905, Some(990), 100, Some(990)),
+            (Arrival::UnlessExpired(None), 950, Some(1_000), 100, Some(950)),
+            (Arrival::UnlessExpired(Some(990)), 910, None, 100, Some(990)),
+            (Arrival::UnlessExpired(None), 5, None, -1, Some(5)),
+            (Arrival::UnlessExpired(Some(7)), 5, None, 100, None),
+            (Arrival::UnlessExpired(None), -1, None, -1, None),
+        ] {
+            assert_eq!(arrival.of_batch(newest_ms, before_ms, retention_ms, 1_000), expected, "{arrival:?} {newest_ms}");
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ pub mod deleted_topics;
 pub mod describe_share_group_offsets;
 pub mod fetch;
 pub mod flexible;
+pub mod gaps;
 pub mod import;
 pub mod offset_commit;
 pub mod offset_fetch;

@@ -18,6 +18,32 @@ pub const SOURCE: &str = "standby of cluster ";
 /// The note of a topic that was undeleted on a standby. The command reads it as JSON.
 pub const UNDELETED_NOTE: &str = r#"{"is_undeleted":true}"#;
 
+/// What a standby says when it refuses a change.
+pub const REFUSAL: &str = "This cluster is a standby: use the live site, or run `coreline standby promote`.";
+
+/// Whether the note of a standby's topic says what [`UNDELETED_NOTE`] says. A command may have added fields.
+pub fn is_undeleted(note: &str) -> bool {
+    note.contains(UNDELETED_NOTE.trim_matches(['{', '}']))
+}
+
+/// Whether a client follows its bootstrap name to the live site while the old site still answers. `software` is the name and the version of
+/// its library, with a space between them. `None` for a library that has not been tried.
+pub fn follows_a_switch(software: &str) -> Option<bool> {
+    let (name, version) = software.split_once(' ')?;
+    // Some bindings of librdkafka have versions of their own, and name that of the library after them.
+    let (version, first) = match (name, version.rsplit_once("rdkafka-")) {
+        ("apache-kafka-java", _) => (version, (4, 0)),
+        (_, Some((_, version))) => (version, (2, 16)),
+        ("librdkafka" | "confluent-kafka-go" | "confluent-kafka-dotnet", _) => (version, (2, 16)),
+        _ => return None,
+    };
+    let mut numbers = version.trim_start_matches('v').split(['.', '-']).map(|number| number.parse::<u32>().ok());
+    let (major, minor) = (numbers.next()??, numbers.next()??);
+    // Confluent Platform numbers Java's client in its own way: its 8.0 is Kafka's 4.0.
+    let is_of_platform = name == "apache-kafka-java" && (version.ends_with("-ccs") || version.ends_with("-ce"));
+    Some(if is_of_platform { major >= 8 } else { (major, minor) >= first })
+}
+
 /// Whether a topic holds the records of another one while a standby copies that anew. Its name is [`TOPIC`], a hyphen and that topic's id.
 pub fn is_fallback(name: &str) -> bool {
     name.strip_prefix(TOPIC).is_some_and(|rest| rest.starts_with('-'))
@@ -121,6 +147,24 @@ pub enum Request {
     },
     /// A live site forgets the standby with this address, or all.
     Forget(Option<String>),
+    /// Is answered with the [`Room`] of the broker that is asked.
+    Room,
+    /// Notes the [gaps](super::gaps) that closed topics have just got. The leader that has appended them asks for this.
+    Gaps {
+        /// The run that has the topics.
+        run: Run,
+        /// By topic and partition.
+        gaps: Vec<(TopicId, Vec<(i32, std::ops::Range<i64>)>)>,
+    },
+}
+
+/// The bytes that a node can add to its `lost/tails/`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Room {
+    /// Within `log.dir.lost.max.bytes`.
+    pub allowed_bytes: u64,
+    /// On its disk, beside the reserve. `None` if that is not known.
+    pub free_bytes: Option<u64>,
 }
 
 impl Request {
@@ -128,7 +172,11 @@ impl Request {
     pub fn needs_feature(&self) -> bool {
         matches!(
             self,
-            Request::Promote { .. } | Request::Report { .. } | Request::Forget(_) | Request::Take { claim: Claim::Live { .. }, .. }
+            Request::Promote { .. }
+                | Request::Gaps { .. }
+                | Request::Report { .. }
+                | Request::Forget(_)
+                | Request::Take { claim: Claim::Live { .. }, .. }
         )
     }
 }
@@ -222,3 +270,27 @@ impl std::fmt::Debug for Keys {
 
 /// All credentials in the order of their logins; `None` if the caller has them.
 pub type CredentialsResponse = Result<Option<Vec<(Login, Keys)>>, Refusal>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_libraries_that_are_known_to_move_are_promised() {
+        for (software, moves) in [
+            ("librdkafka 2.16.0", Some(true)),
+            ("librdkafka 2.15.1", Some(false)),
+            ("librdkafka 2.2.0", Some(false)),
+            ("confluent-kafka-python 2.14.0-rdkafka-2.14.0", Some(false)),
+            ("confluent-kafka-javascript 1.9.0-librdkafka-2.17.0", Some(true)),
+            ("apache-kafka-java 3.9.1", Some(false)),
+            ("apache-kafka-java 4.0.0", Some(true)),
+            ("apache-kafka-java 7.9.0-ccs", Some(false)),
+            ("apache-kafka-java unknown", None),
+            ("kgo 1.22.4", None),
+            ("", None),
+        ] {
+            assert_eq!(follows_a_switch(software), moves, "{software}");
+        }
+    }
+}

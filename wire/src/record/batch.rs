@@ -232,6 +232,19 @@ impl BatchHeader {
         patch_crc(batch);
     }
 
+    /// Marks a gap. Nobody reads the sequence of a batch without a producer.
+    pub(super) const GAP_SEQUENCE: i32 = -0x0047_4150;
+
+    /// Whether it stands for offsets that a takeover has left out.
+    pub fn is_gap(&self) -> bool {
+        (self.record_count, self.producer_id, self.base_sequence) == (0, -1, BatchHeader::GAP_SEQUENCE)
+    }
+
+    /// The number of its offsets that have a record, or have never had one. Compaction has removed the records of the others.
+    pub fn intact_offsets(&self) -> i64 {
+        if self.is_gap() { i64::from(self.last_offset_delta) + 1 } else { self.record_count.into() }
+    }
+
     /// Size of the whole batch in bytes.
     #[inline]
     pub fn size_bytes(&self) -> usize {

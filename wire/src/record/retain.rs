@@ -100,6 +100,14 @@ pub fn filler(offset: i64, leader_epoch: i32) -> Vec<u8> {
     out
 }
 
+/// The same for all offsets that a takeover leaves out. Its [mark](BatchHeader::is_gap) tells it from what compaction leaves.
+pub fn gap(first_offset: i64, offsets: i32, leader_epoch: i32) -> Vec<u8> {
+    let place = BatchHeader { base_offset: first_offset, partition_leader_epoch: leader_epoch, ..BatchHeader::EMPTY };
+    let mut out = Vec::new();
+    with_header(&BatchHeader { last_offset_delta: offsets - 1, base_sequence: BatchHeader::GAP_SEQUENCE, ..place }, &[], &mut out);
+    out
+}
+
 /// Appends a batch of these stored records under another header. Length and checksum are computed.
 pub fn with_header(header: &BatchHeader, payload: &[u8], out: &mut Vec<u8>) {
     let start = out.len();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use coreline_wire::message::import::{self, Append, AppendResponse, Control, ControlResponse, Imports, LogState, Part, Refusal, Run};
 use coreline_wire::message::site::{FEATURE, Look, Watch};
-use coreline_wire::message::standby::{CredentialsResponse, Fork, ForkResponse, Keys, Login, Request as Standby, TailKind};
+use coreline_wire::message::standby::{CredentialsResponse, Fork, ForkResponse, Keys, Login, Request as Standby, Room, TailKind};
 use coreline_wire::{ApiKey, TopicId, TopicPartition};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
@@ -74,6 +74,16 @@ impl Cluster {
         self.ask(&To::Any, |_| Body::<CONTROL, 1>(vec![body.clone()]), |answer| answer.read::<ForkResponse>()?.map_err(refused))
     }
 
+    /// What a broker can add to its `lost/tails/`. `None` unless the cluster has the feature for that.
+    pub fn room_to_keep(&mut self, node: i32) -> Result<Option<Room>, ClientError> {
+        if !self.has_feature(FEATURE)? {
+            return Ok(None);
+        }
+        let body = import::encode(&Control::Standby(Standby::Room));
+        let read = |answer: Body<CONTROL, 0>| answer.read::<Result<Room, Refusal>>()?.map(Some).map_err(refused);
+        self.ask(&To::Node(node), |_| Body::<CONTROL, 1>(vec![body.clone()]), read)
+    }
+
     /// Has a broker of a standby write these batches to its `lost/tails/`.
     pub fn keep_batches(&mut self, node: i32, partition: TopicPartition, kind: TailKind, batches: Bytes) -> Result<(), ClientError> {
         let body = vec![import::encode(&Control::Standby(Standby::Keep { partition, kind })), batches];
@@ -91,7 +101,10 @@ impl Cluster {
     }
 
     /// Sends an ImportAppend request to the leader of its partitions, without retries.
-    pub fn import_send(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Appending, ClientError> {
+    pub fn import_send(&mut self, node: i32, run: Run, mut parts: Vec<Part>) -> Result<Appending, ClientError> {
+        if parts.iter().any(|part| part.arrival != import::Arrival::Now) && !self.has_feature(FEATURE)? {
+            parts.iter_mut().for_each(|part| part.arrival = import::Arrival::Now);
+        }
         let timeout_ms = i32::try_from(self.settings.answer.as_millis() / 2).unwrap_or(i32::MAX);
         let (node, append) = (self.route(&To::Node(node))?, Append { run, timeout_ms, parts });
         Ok(Appending { node, sent: self.send(node, Lane::Short, |_| Body::<APPEND, 1>(append.encode()))?, parts: append.parts.len() })

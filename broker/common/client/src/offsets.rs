@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::ErrorCode;
+use coreline_wire::message::gaps::{self, Gaps};
+use coreline_wire::message::{import, site};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -73,6 +75,43 @@ impl Cluster {
             failed.map_or(Ok(()), Err)
         })?;
         Ok(found)
+    }
+
+    /// For the record at each offset a time by which it had come to the cluster, with the offset up to which that holds. One try, which
+    /// leaves out what is not known. Only a Coreline tells.
+    pub fn arrivals(&mut self, offsets: &BTreeMap<Partition, i64>) -> BTreeMap<Partition, OffsetAt> {
+        let tells = !offsets.is_empty() && self.has_feature(site::FEATURE).unwrap_or(false);
+        let by_leader = if tells { self.by_leader(&Vec::from_iter(offsets.keys().cloned())).unwrap_or_default() } else { BTreeMap::new() };
+        let make = |node, _| {
+            let one = |p: &Partition| ListOffsetsPartition::default().with_partition_index(p.1).with_timestamp(offsets[p]);
+            let topic = |name: &str, all| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(all);
+            let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(by_topic(&by_leader[&node], one, topic));
+            request.with_unknown_tagged_field(import::ARRIVAL_TAG, Default::default())
+        };
+        let mut found = BTreeMap::new();
+        for topic in self.call_each(&Vec::from_iter(by_leader.keys().copied()), make).into_iter().flatten().flat_map(|answer| answer.topics)
+        {
+            let known = topic.partitions.iter().filter(|p| p.error_code == 0 && p.timestamp >= 0);
+            found.extend(
+                known.map(|p| ((topic.name.to_string(), p.partition_index), OffsetAt { offset: p.offset, timestamp: p.timestamp })),
+            );
+        }
+        if tells && found.len() < offsets.len() {
+            self.forget_routes();
+        }
+        found
+    }
+
+    /// The offsets that takeovers have left out in these topics.
+    pub fn gaps(&mut self, topics: BTreeSet<&str>) -> Result<BTreeMap<Partition, Gaps>, ClientError> {
+        if topics.is_empty() || !self.has_feature(site::FEATURE)? {
+            return Ok(BTreeMap::new());
+        }
+        let topics = topics.into_iter().map(|name| ListOffsetsTopic::default().with_name(topic_name(name))).collect();
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics);
+        let request = request.with_unknown_tagged_field(gaps::TAG, Default::default());
+        let field = self.ask(&To::Any, |_| request.clone(), |mut answer| Ok(answer.unknown_tagged_fields.remove(&gaps::TAG)))?;
+        Ok(field.and_then(|field| import::decode::<gaps::Answer>(&field).ok()).into_iter().flatten().collect())
     }
 
     /// The committed offsets of a group, without negative ones, which mean none.

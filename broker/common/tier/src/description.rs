@@ -22,13 +22,18 @@ pub struct Description {
     pub is_deleted: bool,
     /// Its number of partitions.
     pub partitions: i32,
-    /// Its own settings.
+    /// Its own settings, and the [defaults](Description::DEFAULTS) of its cluster.
     pub settings: Vec<(String, String)>,
     /// By the writer's clock.
     pub written_ms: i64,
     /// For each partition with packs, the offset after the newest one. It may lag by some seconds.
     #[serde(default)]
     pub ends: BTreeMap<i32, i64>,
+}
+
+impl Description {
+    /// The settings of the brokers that decide what a tiered topic keeps.
+    pub const DEFAULTS: [&str; 2] = ["log.retention.ms", "log.retention.bytes"];
 }
 
 impl Library {

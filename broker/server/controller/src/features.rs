@@ -180,7 +180,10 @@ fn check(image: &MetadataImage, update: &FeatureUpdate, node: BrokerId) -> Resul
         (std::cmp::Ordering::Less, _) if [CORELINE, SCHEMA].contains(&feature.name) && !image.schemas.is_unused() => {
             refuse("older nodes cannot read the metadata once the schema registry was used".to_owned())
         }
-        (std::cmp::Ordering::Less, _) if [CORELINE, STANDBY].contains(&feature.name) && image.imports.site != Default::default() => {
+        (std::cmp::Ordering::Less, _)
+            if [CORELINE, STANDBY].contains(&feature.name)
+                && (image.imports.site != Default::default() || !image.imports.gaps.is_empty()) =>
+        {
             refuse("older nodes cannot read the metadata once the cluster has had a standby, or was promoted".to_owned())
         }
         (std::cmp::Ordering::Less, _) if [CORELINE, TIER].contains(&feature.name) && *image.tiers != Default::default() => {

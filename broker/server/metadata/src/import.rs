@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use coreline_wire::ids::{ProducerId, TopicId};
+use coreline_wire::message::gaps::Gaps;
 use coreline_wire::message::import::{Closure, Purpose, Run};
 use coreline_wire::message::site::Site;
 use coreline_wire::message::standby::{Cut, Fork};
@@ -39,6 +40,9 @@ pub struct ImportImage {
     /// This too.
     #[serde(skip)]
     pub site: Site,
+    /// And these, by topic and partition.
+    #[serde(skip)]
+    pub gaps: BTreeMap<TopicId, Arc<BTreeMap<i32, Gaps>>>,
 }
 
 /// A change of [`ImportImage`]. Variants are only added at the end.
@@ -66,6 +70,8 @@ pub enum ImportRecord {
     Fork(TopicId, Vec<(i32, Fork)>),
     /// What the cluster remembers as a live site from now on. Needs `standby.version` 1.
     Site(Site),
+    /// These partitions of a topic end with the gap of a takeover. Needs `standby.version` 1.
+    Gap(TopicId, Vec<(i32, Range<i64>)>),
 }
 
 /// The hidden name in the shrink of this topic.
@@ -137,7 +143,16 @@ pub(crate) fn replay(image: &mut MetadataImage, delta: &mut MetadataDelta, recor
         // Each topic gets a new closure in the same entry, and learns of this with it.
         ImportRecord::Locked(locked_ms) => Arc::make_mut(&mut image.imports).standby = StandbyImage { locked_ms, ..Default::default() },
         ImportRecord::Site(ref site) => Arc::make_mut(&mut image.imports).site = site.clone(),
-        ImportRecord::Cut(id, ref cuts) => change(image, delta, id, |imports| bounds(imports, id).cuts.extend(cuts.iter().copied())),
+        ImportRecord::Cut(id, ref cuts) => change(image, delta, id, |imports| {
+            bounds(imports, id).cuts.extend(cuts.iter().copied());
+            if let Some(all) = imports.gaps.get_mut(&id).map(Arc::make_mut) {
+                cuts.iter().for_each(|(partition, cut)| all.get_mut(partition).into_iter().for_each(|gaps| gaps.cut(cut.offset)));
+            }
+        }),
+        ImportRecord::Gap(id, ref gaps) => change(image, delta, id, |imports| {
+            let all = Arc::make_mut(imports.gaps.entry(id).or_default());
+            gaps.iter().for_each(|(partition, gap)| all.entry(*partition).or_default().add(gap.clone()));
+        }),
         ImportRecord::Settle(id, ref ends) => change(image, delta, id, |imports| bounds(imports, id).settled.extend(ends.iter().copied())),
         ImportRecord::Fork(id, ref forks) => change(image, delta, id, |imports| bounds(imports, id).forks.extend(forks.iter().copied())),
     }

@@ -213,9 +213,10 @@ pub(crate) fn remove_topic(image: &mut MetadataImage, delta: &mut MetadataDelta,
     }
     deleted::forget_past(image, id);
     crate::tiers::drop_tier(image, id, topic.partitions.len());
-    if image.closure(id).is_some() || image.imports.standby.bounds.contains_key(&id) {
+    if image.closure(id).is_some() || image.imports.standby.bounds.contains_key(&id) || image.imports.gaps.contains_key(&id) {
         let imports = Arc::make_mut(&mut image.imports);
         imports.standby.bounds.remove(&id);
+        imports.gaps.remove(&id);
         imports.closed.remove(&id);
         imports.reborn.remove(&id);
     }

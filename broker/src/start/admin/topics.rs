@@ -78,8 +78,9 @@ pub(super) fn has_groups(shard: &Shard) -> bool {
     shard.coordinator.iter().any(|groups| groups.inspect(|all| all.group_count() > 0))
 }
 
-/// Adds the logs that other nodes lead, if a group here may need them.
+/// Adds the gaps of all logs, and the logs that other nodes lead if a group here may need them.
 pub(super) async fn add_other_nodes(shard: &Shard, topics: &mut Topics) {
+    shard.image().imports.gaps.iter().for_each(|(topic, gaps)| topics.entry(*topic).or_default().gaps = Some(std::sync::Arc::clone(gaps)));
     let Some(quorum) = shard.quorum.as_ref().filter(|_| has_groups(shard)) else { return };
     let mut pace = Pace::new();
     for share in quorum.ends().await {

@@ -1,7 +1,6 @@
 //! What a standby follows, what it refuses, and what it says about itself.
 
 use std::fs;
-use std::process::Command;
 
 use coreline_testkit::waiting::{wait_for, wait_until};
 use coreline_testkit::{PATIENCE, http};
@@ -28,7 +27,6 @@ fn additions_and_removals_arrive_and_the_standby_refuses_writes() {
     let protect = |site: &Site| ["acl mode report", "acl add ANONYMOUS --admin", "acl mode on"].map(|line| site.ok(line));
     let register = |site: &Site, subject: &str, text: &str| site.feed(&format!("schema register {subject} -"), text);
     protect(&east);
-    west.feed(&format!("standby follow --from {}", east.address()), "").fails(1, "the source enforces ACLs and the standby does not");
     protect(&west);
     west.ok("acl add stranger --consume t --group g");
     let _follow = west.follow(&east, QUICK);
@@ -131,27 +129,6 @@ fn a_second_instance_takes_over_and_a_lost_or_new_source_is_named_and_changes_no
     west.says("standby status", "the source is not the cluster that this standby has copied");
     assert_eq!(west.ok("consume t -e"), "one\ntwo\n");
     assert!(west.ok("quota list").contains("slow") && !west.ok("topic list").contains("other"));
-}
-
-#[test]
-fn a_source_that_starts_on_older_data_takes_no_copy_along() {
-    let (mut east, west) = (Site::start(1), Site::start(1));
-    east.ok("produce old --create -v one");
-    let follow = west.follow(&east, QUICK);
-    west.catch_up();
-    let (data, snapshot) = (east.cluster.data_dir(0), east.home.path().join("snapshot"));
-    east.cluster.stop(0);
-    assert!(Command::new("cp").arg("-a").args([&data, &snapshot]).status().unwrap().success());
-    east.revive();
-    east.ok("produce young --create -v two");
-    west.says("consume young -e", "two");
-    east.cluster.stop(0);
-    fs::remove_dir_all(&data).and_then(|()| fs::rename(&snapshot, &data)).unwrap();
-    east.revive();
-    follow.says("deleting topic 'young'");
-    west.says("topic list --deleted", " h\n");
-    west.ok("topic undelete young");
-    west.says("consume young -e", "two");
 }
 
 #[test]

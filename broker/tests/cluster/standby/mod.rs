@@ -2,6 +2,7 @@
 
 mod following;
 mod losses;
+mod meaning;
 mod promoting;
 mod second_loss;
 

@@ -186,7 +186,7 @@ fn a_rejoin_hands_back_no_record_that_the_live_site_has_had_and_deleted() {
     east.cluster.kill(&[0]);
     for (index, start) in [4, 6, 2].into_iter().enumerate() {
         write(&west, index, "a\nb\nc\n");
-        west.ok(&format!("topic trim t -p {index} -o {start}"));
+        west.ok(&format!("topic trim t -p {index} -o +{start}"));
     }
     east.revive();
     write(&east, 2, "late\n");

@@ -78,7 +78,6 @@ pub use coreline_reports::{coding, failure, now_ms};
 
 use clap::Subcommand;
 use coreline_client as client;
-use coreline_health::lag;
 use coreline_reports::notes::notify;
 use coreline_reports::{decode, moment, partition_list, pattern, range, record_json};
 

@@ -46,6 +46,9 @@ pub struct MigrateArgs {
     /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
     #[arg(long)]
     keep_local: bool,
+    /// Where the defaults of a target in use keep fewer records, give the topics the source's values as their own settings.
+    #[arg(long)]
+    pin_retention: bool,
     /// Copy no ACLs, and cut over even if only the source enforces ACLs.
     #[arg(long)]
     without_acls: bool,
@@ -120,6 +123,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Result<(), Failure> {
         replicas: args.replicas,
         rate: args.rate,
         keep_local: args.keep_local,
+        pin_retention: args.pin_retention,
         without_acls: args.without_acls,
         without_users: args.without_users,
         new_producer_ids: args.new_producer_ids,
@@ -146,7 +150,7 @@ impl Reporter for Out {
             out.table(&plan.topics)?;
             let mut lines = plan.summary();
             lines.extend(plan.unsupported.iter().map(|what| format!("not supported by the target: {what}")));
-            lines.extend(plan.rule_changes.iter().map(|change| format!("would {change}")));
+            lines.extend(plan.default_changes.iter().chain(&plan.rule_changes).map(|change| format!("would {change}")));
             lines.iter().chain(&plan.rule_differences).try_for_each(|line| out.line(line))
         })
     }

@@ -9,6 +9,7 @@ use coreline_wire::message::import::CLIENT_ID;
 use crate::client::{Cluster, Settings};
 use crate::failure::Failure;
 use crate::out::Out;
+use crate::pattern::Pattern;
 use crate::remote::Remote;
 
 /// Which topics a command is about.
@@ -26,6 +27,11 @@ impl Choice {
     pub(crate) fn selection(&self) -> Result<Selection, Failure> {
         Selection::new(&self.topics, &self.exclude)
     }
+
+    pub(crate) fn has(&self, topic: &str) -> Result<bool, Failure> {
+        let fits = |patterns: &[String]| Ok::<_, Failure>(Pattern::parse_all(patterns, false)?.iter().any(|pattern| pattern.fits(topic)));
+        Ok((self.topics.is_empty() || fits(&self.topics)?) && !fits(&self.exclude)?)
+    }
 }
 
 /// The options of both commands.
@@ -40,6 +46,9 @@ pub(crate) struct Restoring {
     /// Keep all records of tiered topics on the nodes' disks, and leave out the settings of tiered storage.
     #[arg(long)]
     keep_local: bool,
+    /// Where the defaults of a cluster in use keep fewer records, give the topics the values that they inherited as their own settings.
+    #[arg(long)]
+    pin_retention: bool,
     /// Delete the topics of an unfinished restore instead.
     #[arg(long)]
     pub(crate) cancel: bool,
@@ -51,9 +60,9 @@ pub(crate) struct Restoring {
 impl Restoring {
     /// With the options that the two commands word differently.
     pub(crate) fn options(&self, choice: &Choice, name: Option<String>, replicas: Option<i16>, no_acls: bool) -> Result<Options, Failure> {
-        let Restoring { allow_expired, keep_local, dry_run, .. } = *self;
+        let Restoring { allow_expired, keep_local, pin_retention, dry_run, .. } = *self;
         let configs = self.configs.iter().map(|config| crate::key_value(config)).collect::<Result<_, _>>()?;
-        Ok(Options { selection: choice.selection()?, name, replicas, configs, allow_expired, keep_local, no_acls, dry_run })
+        Ok(Options { selection: choice.selection()?, name, replicas, configs, allow_expired, keep_local, pin_retention, no_acls, dry_run })
     }
 
     pub(crate) fn print_cancelled(&self, out: &mut Out, names: &[String]) -> Result<(), Failure> {

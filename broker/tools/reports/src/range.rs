@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coreline_wire::message::gaps::Gaps;
+
 use crate::client::offsets::{EARLIEST, LATEST, OffsetAt};
 use crate::client::partial::LeftOut;
 use crate::client::{ClientError, Cluster, Partition};
@@ -91,6 +93,14 @@ pub fn parse_range(text: &str, now_ms: i64) -> Result<Range, String> {
 pub struct Bounds {
     pub start: i64,
     pub end: i64,
+    pub gaps: Gaps,
+}
+
+impl Bounds {
+    /// The offsets that a reader at this one has before it.
+    pub fn lag(self, offset: Option<i64>) -> i64 {
+        crate::lag::lag(offset, self.start..self.end, self.gaps)
+    }
 }
 
 /// Converts a position to an offset. `at_time` is the result of ListOffsets if the position is a time.
@@ -99,8 +109,8 @@ pub(crate) fn offset_of(point: Point, bounds: Bounds, at_time: Option<OffsetAt>)
         Point::Earliest => bounds.start,
         Point::Latest => bounds.end,
         Point::Offset(offset) => return offset,
-        Point::FromStart(n) => bounds.start.saturating_add(n),
-        Point::FromEnd(n) => bounds.end.saturating_sub(n),
+        Point::FromStart(n) => bounds.gaps.step_on(bounds.start, n),
+        Point::FromEnd(n) => bounds.gaps.step_back(bounds.end, n),
         // No record is that recent: use the end.
         Point::Time(_) => at_time.map(|at| at.offset).filter(|offset| *offset >= 0).unwrap_or(bounds.end),
     };
@@ -112,7 +122,9 @@ pub fn bounds(cluster: &mut Cluster, partitions: &[Partition], committed: bool) 
     let start = cluster.offsets_at(partitions, EARLIEST, committed)?;
     let end = cluster.offsets_at(partitions, LATEST, committed)?;
     let of = |all: &BTreeMap<Partition, OffsetAt>, p: &Partition| all.get(p).map_or(0, |at| at.offset);
-    Ok(partitions.iter().map(|p| (p.clone(), Bounds { start: of(&start, p), end: of(&end, p) })).collect())
+    let gaps = cluster.gaps(partitions.iter().filter(|p| of(&end, p) >= Gaps::OFFSETS_MIN).map(|p| p.0.as_str()).collect())?;
+    let bounds = |p| Bounds { start: of(&start, p), end: of(&end, p), gaps: gaps.get(p).copied().unwrap_or_default() };
+    Ok(partitions.iter().map(|p| (p.clone(), bounds(p))).collect())
 }
 
 /// The same for a list, which does without the partitions whose leader does not answer.
@@ -183,7 +195,7 @@ mod tests {
 
     #[test]
     fn places_become_offsets_inside_the_log() {
-        let bounds = Bounds { start: 10, end: 20 };
+        let bounds = Bounds { start: 10, end: 20, ..Bounds::default() };
         let at = |offset| Some(OffsetAt { offset, timestamp: 0 });
         assert_eq!(offset_of(Point::Earliest, bounds, None), 10);
         assert_eq!(offset_of(Point::Latest, bounds, None), 20);

@@ -15,6 +15,7 @@
 //! | `rules/` | ACLs, quotas and the settings of groups |
 //! | `groups/` | the offsets of consumer groups and share groups |
 //! | `schemas/` | copies of a schema registry |
+//! | `defaults/` | the settings that topics inherit from their cluster |
 //! | `settings`, `tiering`, `expiry` | the settings that a copied topic needs, its tier, and its retention |
 //! | `topics` | the topics of a cluster, and the offsets of their logs |
 //! | `checks`, `capacity` | rights, disk space and the target's limits, before anything changes |
@@ -34,6 +35,7 @@ pub mod capacity;
 mod checks;
 mod compaction;
 mod copy;
+mod defaults;
 pub mod expiry;
 mod groups;
 mod import;

@@ -1,4 +1,4 @@
-//! The effective settings of topics, and what a topic must set on another cluster to behave the same there.
+//! The effective settings of topics, and what a topic sets on another cluster. What it only inherits stays inherited where that is safe.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,20 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use serde::{Deserialize, Serialize};
 
+use crate::defaults::{self, BUILT_IN, keys};
 use crate::{UNUSED_NAME, tiering};
 
 /// They name brokers of the source.
 const OF_PLACEMENT: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-const MIN_ISR: &str = "min.insync.replicas";
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+/// A topic setting that only Coreline lists.
+pub(crate) const DURABILITY: &str = "durability.class";
 /// A topic without them would lose records.
 const VITAL: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 /// Before Kafka 3.6 this one setting limited timestamps in both directions. Until 4.0 it counts where its successors set no limit.
-const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+pub(crate) const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_LIMITS: [&str; 2] = ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
-const UNLIMITED: &str = "9223372036854775807";
+pub(crate) const UNLIMITED: &str = "9223372036854775807";
 /// Most verdicts of the target that are remembered.
 const VERDICTS_MAX: usize = 10_000;
 
@@ -48,12 +51,24 @@ impl Settings {
         tiering::is_on(self.get(tiering::ENABLE))
     }
 
+    pub(crate) fn is_of_coreline(&self) -> bool {
+        self.get(DURABILITY).is_some()
+    }
+
+    pub(crate) fn inherited(&self) -> Values {
+        let all = self.default.iter().chain(&self.broker).filter(|(name, _)| !self.topic.contains_key(*name));
+        all.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+
     /// The same behaviour in the names of today. A limit that a cluster does not list is one that it does not have.
-    fn in_present_names(&self) -> Settings {
+    pub(crate) fn in_present_names(&self) -> Settings {
         let mut new = self.clone();
         for name in TIMESTAMP_LIMITS.into_iter().filter(|name| self.get(name).is_none_or(|limit| limit == UNLIMITED)) {
             match self.get(TIMESTAMP_DIFFERENCE).filter(|limit| *limit != UNLIMITED) {
-                Some(limit) => _ = new.topic.insert(name.to_owned(), limit.to_owned()),
+                Some(limit) if self.topic.contains_key(TIMESTAMP_DIFFERENCE) || self.topic.contains_key(name) => {
+                    new.topic.insert(name.to_owned(), limit.to_owned());
+                }
+                Some(limit) => _ = new.broker.insert(name.to_owned(), limit.to_owned()),
                 None => _ = new.default.insert(name.to_owned(), UNLIMITED.to_owned()),
             }
         }
@@ -63,16 +78,40 @@ impl Settings {
         new
     }
 
-    /// What the topic has to set where these are the defaults.
-    fn beyond(&self, defaults: &Values) -> Values {
-        let of_default = self.default.iter().filter(|(name, value)| defaults.get(*name).is_some_and(|default| default != *value));
-        // Unset, min.insync.replicas depends on the number of replicas, and shows as 1 here. Kafka stores a broker-wide 1 by itself, so a
-        // value that the topic only inherits is carried over only if it promises more.
-        let promises_more = |value: &String| min_isr(Some(value)) > min_isr(defaults.get(MIN_ISR));
-        let of_broker = self.broker.iter().filter(|(name, value)| defaults.get(*name) != Some(value));
-        let inherited = of_default.chain(of_broker).filter(|(name, value)| *name != MIN_ISR || promises_more(value));
-        let all = inherited.chain(&self.topic).filter(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
-        all.map(|(name, value)| (name.clone(), value.clone())).collect()
+    /// What the topic sets on a target with these defaults, and the values that it inherits and by which it keeps more than it would there.
+    fn beyond(&self, target: &Defaults) -> (Values, Values) {
+        let (mut values, mut lacking) = (self.topic.clone(), Values::new());
+        for (name, value) in self.inherited() {
+            let (default, is_chosen) = (target.values.get(&name), self.broker.contains_key(&name));
+            let Some(key) = keys::find(&name) else {
+                // Only another product has a default for it. The racks are those of the source.
+                if default.map_or(is_chosen, |default| *default != value) && !["leader.racks", "preallocate"].contains(&name.as_str()) {
+                    values.insert(name, value);
+                }
+                continue;
+            };
+            // Unset on both sides, it depends on the replicas in the same way.
+            let is_alike = name == MIN_ISR && !is_chosen && !target.has_min_isr;
+            if is_alike || default.map_or(!is_chosen || key.role == keys::Role::Other, |default| key.covers(default, &value)) {
+                continue;
+            }
+            if key.keeps() && self.is_subject_to(&name) {
+                lacking.insert(name, key.normal(&value));
+            } else if !key.keeps() && !target.is_standby {
+                values.insert(name, value);
+            }
+        }
+        values.retain(|name, _| !OF_PLACEMENT.contains(&name.as_str()));
+        (values, lacking)
+    }
+
+    /// Whether its cleanup policy looks at this setting.
+    fn is_subject_to(&self, name: &str) -> bool {
+        match name {
+            "retention.ms" | "retention.bytes" => self.get("cleanup.policy").is_none_or(|policy| policy.contains("delete")),
+            "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => self.is_compacted(),
+            _ => true,
+        }
     }
 }
 
@@ -116,34 +155,74 @@ pub(crate) struct Fitted {
     pub(crate) values: Values,
     /// What the target refuses, each as `NAME=VALUE (REASON)`.
     pub(crate) unsupported: Vec<String>,
+    /// The values that the original inherits, and without which the copy keeps less.
+    pub(crate) lacking: Values,
+    /// The original can have every setting that the copy can.
+    pub(crate) is_of_coreline: bool,
 }
 
 impl Fitted {
+    /// Makes these of the lacking values the topic's own.
+    pub(crate) fn pin(&mut self, is_pinned: impl Fn(&str) -> bool) {
+        self.values.extend(self.lacking.extract_if(.., |name, _| is_pinned(name)));
+    }
+
+    /// Says what is lacking on a target with these defaults.
+    pub(crate) fn shortfall(&self, defaults: &Values) -> Option<String> {
+        let (name, there) = self.lacking.first_key_value()?;
+        let (here, name) = (defaults.get(name)?, keys::find(name)?.of_brokers);
+        Some(format!("the target's {name} is {here}, and the source's is {there}"))
+    }
+
     pub(crate) fn is_tiered(&self) -> bool {
         tiering::is_on(self.values.get(tiering::ENABLE).map(String::as_str))
     }
 }
 
 /// The settings of a new topic on the target.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Defaults {
     pub(crate) values: Values,
+    /// Somebody has set `min.insync.replicas`.
+    has_min_isr: bool,
+    /// A standby follows the defaults of its source, so its topics set nothing in their place.
+    pub(crate) is_standby: bool,
     verdicts: BTreeMap<Values, Fitted>,
 }
 
 impl Defaults {
     /// Asks the target, which takes the rights Create and DescribeConfigs for all topics.
     pub(crate) fn of(target: &mut Cluster) -> Result<Defaults, ClientError> {
-        Ok(Defaults { values: try_out(target, &Values::new())?, verdicts: BTreeMap::new() })
+        let mut defaults = Defaults::default();
+        defaults.renew(target).map(|()| defaults)
+    }
+
+    pub(crate) fn renew(&mut self, target: &mut Cluster) -> Result<(), ClientError> {
+        (self.values, self.has_min_isr) = try_out(target, &Values::new())?;
+        Ok(())
+    }
+
+    /// Takes the defaults that a target without topics will have once the `wanted` ones have come along. Returns the changes for that, and
+    /// a sentence for each that it refuses. Changes nothing.
+    pub(crate) fn expect(&mut self, target: &mut Cluster, wanted: &Values) -> Result<(Vec<defaults::Change>, Vec<String>), ClientError> {
+        let nodes = defaults::of_target(target)?;
+        let mut changes = nodes.to_take(wanted);
+        let refused = defaults::apply(target, &mut changes, true)?;
+        self.values.extend(nodes.after(&changes).into_iter().filter(|(name, _)| changes.iter().any(|change| change.key.name == name)));
+        Ok((changes, refused))
     }
 
     /// What a topic with these settings sets on the target. Changes nothing.
     pub(crate) fn for_target(&mut self, target: &mut Cluster, settings: &Settings) -> Result<Fitted, ClientError> {
-        let wanted = settings.in_present_names().beyond(&self.values);
+        let (wanted, lacking) = settings.in_present_names().beyond(self);
+        Ok(Fitted { lacking, is_of_coreline: settings.is_of_coreline(), ..self.verdict(target, wanted)? })
+    }
+
+    fn verdict(&mut self, target: &mut Cluster, wanted: Values) -> Result<Fitted, ClientError> {
         if let Some(known) = self.verdicts.get(&wanted) {
             return Ok(known.clone());
         }
-        let mut fitted = Fitted { values: wanted.clone(), unsupported: Vec::new() };
+        let mut fitted = Fitted { values: wanted.clone(), ..Fitted::default() };
         if try_out(target, &wanted).is_err() {
             let others: Values;
             (fitted.values, others) = wanted.clone().into_iter().partition(|(name, _)| VITAL.contains(&name.as_str()));
@@ -173,8 +252,8 @@ pub(crate) fn refusal<T>(result: Result<T, ClientError>) -> Result<Option<String
     }
 }
 
-/// The effective settings that a topic would get.
-fn try_out(target: &mut Cluster, values: &Values) -> Result<Values, ClientError> {
+/// The effective settings that a topic would get, and whether `min.insync.replicas` is set.
+fn try_out(target: &mut Cluster, values: &Values) -> Result<(Values, bool), ClientError> {
     match try_out_with(target, values, 1) {
         // One replica is too few for min.insync.racks. The default is enough for that, but Kafka's may be more than it has brokers.
         Err(ClientError::Kafka { code: ErrorCode::InvalidReplicationFactor, .. }) => try_out_with(target, values, -1),
@@ -182,33 +261,29 @@ fn try_out(target: &mut Cluster, values: &Values) -> Result<Values, ClientError>
     }
 }
 
-fn try_out_with(target: &mut Cluster, values: &Values, factor: i16) -> Result<Values, ClientError> {
+fn try_out_with(target: &mut Cluster, values: &Values, factor: i16) -> Result<(Values, bool), ClientError> {
     let configs = values.iter().map(|(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value))));
     let topic = CreatableTopic::default().with_name(topic_name(UNUSED_NAME)).with_num_partitions(1).with_replication_factor(factor);
     let request = CreateTopicsRequest::default().with_topics(vec![topic.with_configs(configs.collect())]).with_validate_only(true);
     let read = |answer: kafka_protocol::messages::CreateTopicsResponse| {
-        let mut values = Values::new();
+        let (mut values, mut has_min_isr) = (Values::new(), false);
         for topic in answer.topics {
             for code in [topic.error_code, topic.topic_config_error_code] {
                 ClientError::check(code, topic.error_message.as_deref(), || "the settings of a new topic".into())?;
             }
+            has_min_isr |= topic.configs.iter().flatten().any(|one| one.name.as_str() == MIN_ISR && one.config_source != BUILT_IN);
             values.extend(topic.configs.into_iter().flatten().filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))));
         }
-        Ok(values)
+        Ok((values, has_min_isr))
     };
     target.ask(&To::Controller, |_| request.clone(), read)
 }
 
-/// Makes `wanted` the settings of a topic that has `present`.
-pub(crate) fn apply(target: &mut Cluster, topic: &str, present: &Values, wanted: &Values) -> Result<(), ClientError> {
-    apply_each(target, vec![(topic.to_owned(), present.clone(), wanted)])
-}
-
-/// The same for many topics, with one request for those that change alike. It tries all before it returns an error.
-pub(crate) fn apply_each(target: &mut Cluster, all: Vec<(String, Values, &Values)>) -> Result<(), ClientError> {
+/// Makes the last values the settings of each topic that has the first, with one request for those that change alike. It tries all before it returns an error.
+pub(crate) fn apply_each(target: &mut Cluster, all: Vec<(String, Values, Values)>) -> Result<(), ClientError> {
     let mut alike = BTreeMap::<Vec<Change>, Vec<Resource>>::new();
     for (topic, present, wanted) in all {
-        let mut changes = changes(&present, wanted);
+        let mut changes = changes(&present, &wanted);
         changes.retain(|(name, _)| !OF_PLACEMENT.contains(&name.as_str()));
         alike.entry(changes).or_default().push(Resource::Topic(topic));
     }
@@ -227,6 +302,10 @@ fn changes(present: &Values, wanted: &Values) -> Vec<Change> {
 mod tests {
     use super::*;
 
+    fn target(values: Values) -> Defaults {
+        Defaults { values, ..Defaults::default() }
+    }
+
     #[test]
     fn the_limits_of_timestamps_stay_what_they_were_in_every_release_of_kafka() {
         let values = |text: &str| {
@@ -238,13 +317,18 @@ mod tests {
             ("", "", "", "after=none"),
             ("", "", "difference=none", "after=none"),
             ("difference=5", "", "", "before=5 after=5"),
-            ("", "difference=7", "", "before=7 after=7"),
+            ("", "difference=7", "", ""),
+            ("", "difference=7200000", "", "after=7200000"),
             ("difference=none", "", "", "after=none"),
-            ("after=9", "difference=7", "before=none", "before=7 after=9"),
+            ("after=9", "difference=7", "before=none", "after=9"),
             ("", "", "before=none after=3600000", ""),
         ] {
             let settings = Settings { topic: values(topic), broker: values(broker), default: values(default) };
-            assert_eq!(settings.in_present_names().beyond(&values("before=none after=3600000")), values(expected), "{settings:?}");
+            assert_eq!(
+                settings.in_present_names().beyond(&target(values("before=none after=3600000"))).0,
+                values(expected),
+                "{settings:?}"
+            );
         }
     }
 
@@ -261,27 +345,35 @@ mod tests {
             (["1", "", ""], "1", 1, "1", ""),
         ] {
             let source = Settings { topic: values(topic), broker: values(broker), default: values(default) };
-            let copy = source.beyond(&values(of_target));
+            let copy = source.beyond(&target(values(of_target))).0;
             let said = weaker_promise((&source, 3), (&copy, replicas), &values(of_target)).unwrap_or_default();
             assert!(copy == values(set) && said.contains(words) && said.is_empty() == words.is_empty(), "{source:?}: {copy:?} {said}");
         }
     }
 
     #[test]
-    fn a_topic_sets_what_the_targets_defaults_would_change() {
+    fn an_inherited_setting_stays_inherited_unless_the_target_would_refuse_or_promise_less() {
         let values = |text: &str| {
-            text.split(' ')
-                .map(|pair| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).unwrap())
-                .collect::<Values>()
+            let pairs = text.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+            pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Values>()
         };
-        let settings = Settings {
-            topic: values("own=1 leader.replication.throttled.replicas=0:7"),
-            broker: values("retention.ms=-1 same=1 foreign=1"),
-            default: values("older=2 equal=1 unknown=1"),
-        };
-        assert_eq!(
-            settings.beyond(&values("own=1 retention.ms=7 same=1 older=1 equal=1")),
-            values("own=1 retention.ms=-1 foreign=1 older=2")
-        );
+        let defaults =
+            values("retention.ms=7 cleanup.policy=delete delete.retention.ms=5 max.message.bytes=5 flush.ms=5 segment.ms=5 older=1");
+        for (own, inherited, pinned, lacking) in [
+            ("retention.ms=7 leader.replication.throttled.replicas=0:7", "segment.ms=9 leader.racks=a", "retention.ms=7", ""),
+            ("", "retention.ms=3 cleanup.policy=compact,delete max.message.bytes=4 flush.ms=6 replica.commit.wait.ms=2", "", ""),
+            ("", "retention.ms=-1 delete.retention.ms=9", "", "retention.ms=-1"),
+            ("", "retention.ms=9 delete.retention.ms=9 cleanup.policy=compact", "", "cleanup.policy=compact delete.retention.ms=9"),
+            ("", "max.message.bytes=6 flush.ms=4 min.insync.racks=2", "max.message.bytes=6 flush.ms=4 min.insync.racks=2", ""),
+            ("", "foreign=1 older=2", "foreign=1 older=2", ""),
+        ] {
+            let settings = Settings { topic: values(own), broker: values(inherited), ..Settings::default() };
+            assert_eq!(settings.beyond(&target(defaults.clone())), (values(pinned), values(lacking)), "{inherited}");
+            let (on_standby, held) = settings.beyond(&Defaults { is_standby: true, ..target(defaults.clone()) });
+            assert!(
+                held == values(lacking) && on_standby.keys().all(|name| own.contains(name) || keys::find(name).is_none()),
+                "{inherited}"
+            );
+        }
     }
 }

@@ -10,8 +10,6 @@ use crate::settings::{Defaults, Fitted, Settings, Values};
 pub(crate) const ENABLE: &str = "remote.storage.enable";
 /// How the names of all its settings of tiered storage begin.
 const PREFIXES: [&str; 2] = ["remote.", "local.retention."];
-/// A topic setting that only Coreline lists.
-const OWN_SETTING: &str = "durability.class";
 /// A local limit with this value is the total one.
 const AS_TOTAL: i64 = -2;
 
@@ -43,7 +41,7 @@ pub(crate) fn fit(defaults: &mut Defaults, target: &mut Cluster, settings: &Sett
 /// only a warning, since scripts that move one to a cluster without a store must go on working.
 pub(crate) fn obstacle(name: &str, settings: &Settings, fitted: &Fitted) -> Option<String> {
     let refused = fitted.unsupported.iter().find(|what| what.starts_with(ENABLE));
-    let refused = refused.filter(|_| settings.is_tiered() && settings.get(OWN_SETTING).is_some())?;
+    let refused = refused.filter(|_| settings.is_tiered() && settings.is_of_coreline())?;
     Some(format!("topic '{name}' is tiered, and this cluster refuses {refused}; --keep-local keeps all its records on the nodes' disks"))
 }
 
@@ -99,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_target_without_a_store_stops_only_a_topic_of_coreline() {
-        let fitted = Fitted { values: Values::new(), unsupported: vec![format!("{ENABLE}=true (it needs a store)")] };
+        let fitted = Fitted { unsupported: vec![format!("{ENABLE}=true (it needs a store)")], ..Fitted::default() };
         let of_kafka = Settings { topic: values("remote.storage.enable=true"), ..Settings::default() };
         let of_coreline = Settings { default: values("durability.class=durable"), ..of_kafka.clone() };
         assert_eq!(obstacle("t", &of_kafka, &fitted), None);

@@ -66,6 +66,14 @@ impl<D: Disk> Log<D> {
         self.current().state.borrow().segments.floor(offset)?.arrival_ms
     }
 
+    /// The same with the end of its segment, also right after a restart.
+    pub async fn find_arrival(&self, offset: Offset, now_ms: i64) -> Option<(Offset, i64)> {
+        let _reading = self.begin_read().await;
+        date_by_file(&*self.current().store().ok()?, self.current(), 0..0, now_ms).await;
+        let state = self.current().state.borrow();
+        state.segments.floor(offset).and_then(|segment| Some((segment.next_offset, segment.arrival_ms?)))
+    }
+
     /// Notes that the batch that was just appended is a copy of one which had come by this time.
     pub fn backdate(&self, arrival_ms: i64) {
         let mut state = self.current().state.borrow_mut();

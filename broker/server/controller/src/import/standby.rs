@@ -11,19 +11,15 @@ use coreline_wire::message::site::{Origin, STANDBYS_MAX, Site, Watch};
 use coreline_wire::message::standby::{Claim, Cut, Request, SOURCE, TOPIC, UNDELETED_NOTE, is_fallback};
 
 use super::{Draft, Outcome, check_text, fenced, is_closed, refuse};
-use crate::api::{ApiError, NewTopic};
+use crate::api::NewTopic;
 use crate::decision::Env;
 use crate::deletion;
+use crate::standby_gate::refusal;
 
 /// The purpose of a standby's copies. The source's producers go on with their ids after a switch.
 const COPY: Purpose = Purpose::Import { retires_producers: false };
 /// Only the last record of the standby's own topic counts, and space returns segment by segment.
 const SEGMENT_BYTES: &str = "16777216";
-
-/// The error for what a standby does not do.
-pub(crate) fn refusal() -> ApiError {
-    ApiError::new(ErrorCode::PolicyViolation, "This cluster is a standby: use the live site, or run `coreline standby promote`.")
-}
 
 /// Closes a topic that is undeleted on a standby.
 pub(crate) fn undeleted(image: &MetadataImage, id: TopicId) -> Option<MetadataRecord> {
@@ -54,6 +50,7 @@ impl Draft {
                 (run, self.bound(*run, offsets, ImportRecord::Settle))
             }
             Request::Fork { run, forks } => (run, self.bound(*run, forks, ImportRecord::Fork)),
+            Request::Gaps { run, gaps } => (run, self.note_gaps(*run, gaps)),
             Request::Reinstate { run, topic, name, now_ms } => (run, self.reinstate(*run, *topic, name, *now_ms)),
             _ => return refuse(ErrorCode::InvalidRequest, "The broker that is asked answers this itself."),
         };
@@ -195,6 +192,17 @@ impl Draft {
             let known = self.topic(*topic)?;
             let bounds = bounds.iter().copied().filter(|(partition, _)| known.partition(*partition).is_some()).collect();
             self.add(record(*topic, bounds));
+        }
+        Ok(())
+    }
+
+    /// Any copy can bring a gap, also a restore.
+    fn note_gaps(&mut self, run: Run, all: &[(TopicId, Vec<(i32, std::ops::Range<i64>)>)]) -> Outcome<()> {
+        for (topic, gaps) in all {
+            self.held(run, *topic)?;
+            let known = self.topic(*topic)?;
+            let gaps = gaps.iter().filter(|(partition, gap)| known.partition(*partition).is_some() && (0..gap.end).contains(&gap.start));
+            self.add(ImportRecord::Gap(*topic, gaps.cloned().collect()));
         }
         Ok(())
     }

@@ -2,12 +2,15 @@
 //!
 //! They have the names of Kafka's JMX exporter and of `kafka_exporter`, so that existing dashboards and alerts work.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::Range;
+use std::sync::Arc;
 
 use coreline_health::lag::lag;
 use coreline_wire::TopicId;
 use coreline_wire::ids::Offset;
+use coreline_wire::message::gaps::Gaps;
 use hashbrown::HashMap;
 
 use super::registry::{self, MetricSpec};
@@ -86,6 +89,8 @@ pub struct TopicFigures {
     pub log_bytes: u64,
     /// Log start offset and high watermark of the partitions whose leader has reported them.
     logs: HashMap<i32, Range<Offset>>,
+    /// By partition, the offsets that takeovers have left out.
+    pub gaps: Option<Arc<BTreeMap<i32, Gaps>>>,
 }
 
 impl TopicFigures {
@@ -99,7 +104,8 @@ impl TopicFigures {
     /// The lag of a group with this offset, which is -1 for none; `None` if the partition's leader has not reported its log.
     pub fn lag(&self, partition: i32, committed: Offset) -> Option<u64> {
         let log = self.logs.get(&partition)?;
-        Some(lag(Some(committed.get()).filter(|offset| *offset >= 0), log.start.get()..log.end.get()).unsigned_abs())
+        let gaps = self.gaps.as_ref().and_then(|all| all.get(&partition).copied()).unwrap_or_default();
+        Some(lag(Some(committed.get()).filter(|offset| *offset >= 0), log.start.get()..log.end.get(), gaps).unsigned_abs())
     }
 
     /// The order in which topics are kept: by traffic, then by size.

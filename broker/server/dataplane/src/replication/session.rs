@@ -130,7 +130,9 @@ async fn send_answers<D: Disk>(leader: &Replicas<D>, link: &Link, state: &RefCel
                     let end = partition.as_ref().filter(|_| link.other().has_safety()).and_then(|partition| partition.lone_end_to_tell());
                     news.extend(end.map(|end| News::Lone { number: read.number, end }));
                     let records = add_records(leader, partition.as_ref(), state, &read, &mut chunks).await;
-                    if read.from < read.standing.high_watermark && link.other().has_safety() {
+                    // An import appends records that came long ago.
+                    let is_imported = || partition.as_ref().is_some_and(|partition| partition.closed().is_some());
+                    if (read.from < read.standing.high_watermark || is_imported()) && link.other().has_safety() {
                         let last = state.borrow().last_sent(read.number);
                         let arrival_ms = partition.zip(last).and_then(|(partition, last)| partition.log.arrival_ms(last));
                         news.extend(arrival_ms.filter(|by_ms| now_ms() - by_ms > OLD_AFTER_MS).map(|by_ms| News::Arrived { by_ms }));

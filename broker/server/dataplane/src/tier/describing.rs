@@ -12,6 +12,7 @@ use coreline_tier::name::Id;
 
 use super::lease::Images;
 use super::{Lane, Tiering, ownership};
+use crate::metadata::config::keeping;
 use crate::metadata::deleted::former_name;
 use crate::metadata::image::ConfigMap;
 use crate::runtime::yield_budget::Pace;
@@ -28,6 +29,7 @@ struct Described {
     name: Arc<str>,
     partitions: usize,
     settings: Option<Arc<ConfigMap>>,
+    defaults: Vec<(String, String)>,
     ends: BTreeMap<i32, i64>,
     at: Instant,
 }
@@ -50,6 +52,8 @@ pub async fn keep(tiering: Rc<Tiering>, images: Images) {
 async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written) -> Result<(), Flaw> {
     let (image, mut pace) = (images(), Pace::new());
     let (mut before, mut outcome) = (std::mem::take(written), Ok(()));
+    let default = |name: &str| Some((name.to_owned(), keeping::of_cluster(&image, name)?.to_string()));
+    let defaults = Vec::from_iter(Description::DEFAULTS.into_iter().filter_map(default));
     // A topic without packs cannot be restored.
     for (id, tier) in image.tiers.topics.iter().filter(|(_, tier)| !tier.entries.is_empty()) {
         pace.step().await;
@@ -60,13 +64,14 @@ async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written
             name: Arc::clone(image.public_name(topic)),
             partitions: topic.partitions.len(),
             settings: settings.cloned(),
+            defaults: defaults.clone(),
             ends: ends.collect(),
             at: time::now(),
         };
         let is_recent = |last: &Described| present.at - last.at < tiering.node.lease_period.min(ENDS_EVERY);
         let is_up_to_date = |last: &Described| {
             (&last.name, last.partitions) == (&present.name, present.partitions)
-                && last.settings == present.settings
+                && (&last.settings, &last.defaults) == (&present.settings, &present.defaults)
                 && (last.ends == present.ends || is_recent(last))
         };
         if let Some(last) = before.remove(&tier).filter(is_up_to_date) {
@@ -81,7 +86,7 @@ async fn write_changed(tiering: &Tiering, images: &Images, written: &mut Written
             name: Some(former_name(&present.name).to_owned()),
             is_deleted: topic.is_deleted(),
             partitions: present.partitions as i32,
-            settings: settings.collect(),
+            settings: settings.chain(defaults.iter().cloned()).collect(),
             written_ms: time::now_ms(),
             ends: present.ends.clone(),
         };

@@ -10,7 +10,6 @@ use crate::client::{ClientError, Partition};
 use crate::cluster::state::selection;
 use crate::failure::Failure;
 use crate::group::ResetArgs;
-use crate::lag::lag;
 use crate::offsets::file;
 use crate::out::{Row, harmless, quoted};
 use crate::range::{Bounds, Point, bounds, resolve};
@@ -160,7 +159,7 @@ fn plan(
             Target::Offsets(offsets) => offsets.get(p).copied().unwrap_or(b.start),
         };
         let after = wanted.clamp(b.start.min(b.end), b.end);
-        ResetRow { topic: p.0.clone(), partition: p.1, before, after, lag: lag(Some(after), b.start..b.end) }
+        ResetRow { topic: p.0.clone(), partition: p.1, before, after, lag: b.lag(Some(after)) }
     };
     bounds.iter().map(row).collect()
 }
@@ -210,7 +209,7 @@ mod tests {
     #[test]
     fn every_target_stays_inside_the_log() {
         let p = ("t".to_string(), 0);
-        let bounds = BTreeMap::from([(p.clone(), Bounds { start: 10, end: 20 })]);
+        let bounds = BTreeMap::from([(p.clone(), Bounds { start: 10, end: 20, ..Bounds::default() })]);
         let after = |target: &Target, before: Option<i64>, resolved: i64| {
             let committed = before.map(|b| (p.clone(), b)).into_iter().collect();
             plan(target, &committed, &bounds, &BTreeMap::from([(p.clone(), resolved)]))[0].after

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use coreline_text::figures::count;
+use coreline_wire::message::import::Control;
+use coreline_wire::message::standby::is_undeleted;
 use coreline_wire::{ErrorCode, TopicId};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -30,6 +32,8 @@ use crate::topic::{AddArgs, AlterArgs, CreateArgs, DeleteArgs, TrimArgs, deleted
 
 /// The status of a topic that `--if-not-exists` leaves as it is.
 const EXISTS: &str = "exists";
+
+const PROTECTION: &str = "delete.protection.enable";
 
 /// How many topics of this size one request makes. Kafka refuses a request for more than 10,000 partitions as a whole.
 fn at_once(partitions: i32) -> usize {
@@ -108,7 +112,8 @@ pub(crate) fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Patte
     if !args.dry_run && !patterns.iter().any(Pattern::is_open) {
         return delete_named(session, &args.topics, args.if_exists, args.purge);
     }
-    let (names, spared) = meant(session, patterns, args.if_exists)?;
+    let kept = if args.purge { coreline_reports::topic::kept(&mut session.cluster)? } else { Vec::new() };
+    let (names, spared) = meant(session, patterns, args.if_exists, &Vec::from_iter(kept.iter().map(|topic| topic.name.as_str())))?;
     if !spared.is_empty() {
         note!(
             "skipped topics that belong to the cluster or its tools: {}; to delete one, give its full name",
@@ -118,15 +123,34 @@ pub(crate) fn delete(session: &mut Session, args: &DeleteArgs, patterns: &[Patte
     if args.execute {
         return delete_named(session, &names, true, args.purge);
     }
-    let outcomes: Vec<Outcome> = names.iter().map(|name| Outcome::done(name, "would be deleted")).collect();
-    report(&mut session.out, "topic", &outcomes)?;
-    let what = crate::topic::show::count(names.len(), "topic");
-    note!("nothing was deleted; add --execute to delete {what} with all records");
-    Ok(())
+    if let Err(refusal) = coreline_reports::standby::refuse(&mut session.cluster) {
+        // A standby only deletes what was undeleted there.
+        let closed = session.cluster.import_control(&Control::List).map(|closed| closed.topics).unwrap_or_default();
+        let is_own = |name: &String| closed.iter().any(|topic| topic.name == *name && is_undeleted(&topic.state.note));
+        if !names.iter().all(is_own) {
+            return Err(refusal);
+        }
+    }
+    let resources = Vec::from_iter(names.iter().cloned().map(Resource::Topic));
+    let settings = rows::describe_each(&mut session.cluster, &resources, Some(&[PROTECTION.to_owned()]));
+    let outcome = |(name, rows): (&String, Result<Vec<ConfigRow>, _>)| {
+        if rows.is_ok_and(|rows| rows.iter().any(|row| row.name == PROTECTION && row.value.as_deref() == Some("true"))) {
+            let why = format!("it is protected; first run `coreline topic alter {name} --unset {PROTECTION}`");
+            return Outcome::failed(name, ErrorCode::TopicDeletionDisabled.code(), Some(&why));
+        }
+        Outcome::done(name, if args.purge { "would be purged" } else { "would be deleted" })
+    };
+    let outcomes = Vec::from_iter(names.iter().zip(settings).map(outcome));
+    let reported = report(&mut session.out, "topic", &outcomes);
+    let what = count(outcomes.iter().filter(|outcome| outcome.error.is_none()).count(), "topic");
+    let how = if args.purge { " for good, so that nothing can be brought back" } else { "" };
+    note!("nothing was deleted; add --execute to delete {what} with all records{how}");
+    reported
 }
 
 /// The topics that the patterns match, and matching ones that are skipped. An unknown name and a pattern without a match are errors.
-fn meant(session: &mut Session, patterns: &[Pattern], if_exists: bool) -> Result<(Vec<String>, Vec<String>), Failure> {
+/// A plain name also means one of these deleted topics.
+fn meant(session: &mut Session, patterns: &[Pattern], if_exists: bool, kept: &[&str]) -> Result<(Vec<String>, Vec<String>), Failure> {
     let all = session.cluster.metadata(Topics::All)?.topics;
     let spares = |p: &Pattern, t: &Topic| p.is_open() && (t.internal || !p.fits_own(&t.name));
     let (mut names, mut spared) = (Vec::new(), Vec::new());
@@ -138,7 +162,10 @@ fn meant(session: &mut Session, patterns: &[Pattern], if_exists: bool) -> Result
             false => names.push(topic.name.clone()),
         }
     }
-    match patterns.iter().find(|p| !all.iter().any(|t| p.fits(&t.name))) {
+    let unmatched = patterns.iter().filter(|p| !all.iter().any(|t| p.fits(&t.name)));
+    let (deleted, unknown): (Vec<&Pattern>, Vec<_>) = unmatched.partition(|p| !p.is_open() && kept.contains(&p.text()));
+    names.extend(deleted.iter().map(|p| p.text().to_owned()));
+    match unknown.first() {
         Some(pattern) if !if_exists => Err(crate::topic::show::no_topic_fits(pattern)),
         _ => Ok((names, spared)),
     }
@@ -275,7 +302,6 @@ pub(crate) enum Before {
 
 /// The setting for which brokers refuse a trim; they do not name it. `None` also if the user may not see the settings.
 fn obstacle(session: &mut Session, topic: &str) -> Option<Failure> {
-    const PROTECTION: &str = "delete.protection.enable";
     let settings = rows::describe(&mut session.cluster, &Resource::Topic(topic.to_owned()), None).ok()?;
     let value = |name: &str| settings.iter().find(|row| row.name == name).and_then(|row| row.value.as_deref()).unwrap_or_default();
     let (policy, how) = (value("cleanup.policy"), format!("`coreline topic alter {topic} --unset {PROTECTION}`"));
@@ -358,7 +384,7 @@ pub(crate) fn trim(session: &mut Session, args: &TrimArgs, before: Before) -> Re
             before: b.start,
             start,
             end: b.end,
-            records: start - b.start,
+            records: b.gaps.count_beside(b.start..start),
         }
     };
     let rows: Vec<TrimRow> = bounds.iter().map(row).collect();

@@ -86,7 +86,7 @@ fn announce_replacement(cluster: &mut Cluster, name: &str) -> Result<Option<Dele
     }
     let led = Vec::from_iter(present.partitions.iter().filter(|one| one.leader >= 0).map(|one| (name.to_owned(), one.index)));
     let (bounds, _) = reachable_bounds(cluster, &led, false).unwrap_or_default();
-    let records = bounds.values().map(|log| log.end.abs_diff(log.start)).sum();
+    let records = bounds.values().map(|log| log.lag(None).unsigned_abs()).sum();
     let unknown_partitions = (present.partitions.len() - bounds.len()) as u64;
     let size = sizes(cluster, &led).ok().map(|all| format!(" ({})", show_bytes(all.values().sum()))).unwrap_or_default();
     let uncounted = if unknown_partitions > 0 {
@@ -94,7 +94,8 @@ fn announce_replacement(cluster: &mut Cluster, name: &str) -> Result<Option<Dele
     } else {
         String::new()
     };
-    let way_back = match setting("file.delete.delay.ms").and_then(|ms| ms.parse().ok()) {
+    let kept_ms = setting("file.delete.delay.ms").and_then(|ms| ms.parse().ok());
+    let way_back = match kept_ms {
         Some(0) => "It cannot be brought back".to_owned(),
         delay_ms => {
             let delay = delay_ms.map_or_else(|| "its file.delete.delay.ms".to_owned(), show_left);
@@ -106,7 +107,7 @@ fn announce_replacement(cluster: &mut Cluster, name: &str) -> Result<Option<Dele
         harmless(name),
         count(records as usize, "record")
     );
-    Ok(Some(Deletion { records, at_once: records, later: 0, unknown_partitions, topics: 1 }))
+    Ok(Some(Deletion { records, at_once: records, later: 0, unknown_partitions, topics: 1, kept_ms }))
 }
 
 /// Says how long these topics, which were just deleted, can be brought back. The deletion has succeeded whatever happens here.
@@ -171,6 +172,10 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs, patterns: &[P
             }
             (true, true) => return Ok(is_taken()),
             (true, false) => return Ok(Outcome::done(name, &format!("would be {status}"))),
+            (false, _) if !args.execute && deletes.is_some_and(|lost| lost.records > 0 || lost.unknown_partitions > 0) => {
+                let why = "nothing was changed, because the present topic has records; add --execute to go on";
+                return Ok(Outcome { deletes, ..failed(why.to_owned()) });
+            }
             (false, _) => {}
         }
         match bring_back(&mut session.cluster, args, topic.id, new_name) {

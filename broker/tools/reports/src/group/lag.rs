@@ -10,7 +10,6 @@ use crate::client::partial::LeftOut;
 use crate::client::share_groups::ShareStanding;
 use crate::client::{Cluster, Partition};
 use crate::failure::Failure;
-use crate::lag::lag;
 use crate::range::{Bounds, reachable_bounds};
 
 #[derive(Clone, Serialize)]
@@ -22,7 +21,7 @@ pub struct LagRow {
     pub committed: Option<i64>,
     pub start: Option<i64>,
     pub end: Option<i64>,
-    /// See [`lag`]. Null if it is not known.
+    /// See [`crate::lag::lag`]. Null if it is not known.
     pub lag: Option<i64>,
     pub member: Option<String>,
     pub client_id: Option<String>,
@@ -119,7 +118,7 @@ impl Surveyed {
                 Some(ShareStanding::Started(at)) => {
                     row.committed = Some(at.start_offset);
                     // A share group finishes records out of order, so the broker counts, if its release can.
-                    row.lag = at.lag.or_else(|| Some(lag(row.committed, row.start?..row.end?)));
+                    row.lag = at.lag.or_else(|| Some(bounds.get(&(row.topic.clone(), row.partition))?.lag(row.committed)));
                 }
                 Some(ShareStanding::Unavailable) => row.lag = None,
                 Some(ShareStanding::NotStarted) | None => {}
@@ -157,7 +156,7 @@ fn rows(
             committed,
             start: bounds.map(|b| b.start),
             end: bounds.map(|b| b.end),
-            lag: bounds.map(|b| lag(committed, b.start..b.end)),
+            lag: bounds.map(|b| b.lag(committed)),
             member: owner.map(|m| m.id.clone()),
             client_id: owner.map(|m| m.client_id.clone()),
             host: owner.map(|m| m.host.clone()),
@@ -190,7 +189,7 @@ mod tests {
             members: vec![member],
         };
         let committed = BTreeMap::from([(p(0), 7), (p(2), 3), (p(3), 5)]);
-        let bounds = [0, 1, 2, 4].into_iter().map(|index| (p(index), Bounds { start: 5, end: 10 })).collect();
+        let bounds = [0, 1, 2, 4].into_iter().map(|index| (p(index), Bounds { start: 5, end: 10, ..Bounds::default() })).collect();
         let rows = rows(&described, &committed, [p(4)], &bounds);
         let shown: Vec<_> = rows.iter().map(|r| (r.committed, r.lag, r.client_id.as_deref())).collect();
         assert_eq!(

@@ -364,8 +364,10 @@ impl<'a> Writer<'a> {
             };
             chunks.retain(|chunk| chunk.next_offset > chunk.offset || chunk.error != ErrorCode::None);
             pause(Duration::from_millis(if chunks.is_empty() { 20 } else { 0 }));
+            let arrivals =
+                cluster.arrivals(&chunks.iter().map(|chunk| (chunk.partition.clone(), (chunk.next_offset - 1).max(0))).collect());
             for chunk in chunks {
-                self.take(cluster, &chunk)?;
+                self.take(cluster, &chunk, arrivals.get(&chunk.partition).map(|at| at.timestamp))?;
                 if self.packer.is_full() {
                     self.write_pack()?;
                     (self.save_at <= world::now()).then(|| self.save()).transpose()?;
@@ -376,7 +378,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn take(&mut self, cluster: &mut Cluster, chunk: &Chunk) -> Result<(), Failure> {
+    fn take(&mut self, cluster: &mut Cluster, chunk: &Chunk, arrival_ms: Option<i64>) -> Result<(), Failure> {
         let ((name, index), manifest, now_ms) = (&chunk.partition, &mut self.manifest, coreline_reports::now_ms());
         let log = manifest.topics.get_mut(name).and_then(|topic| topic.partitions.get_mut(*index as usize));
         let Some((log, increment)) = log.zip(self.open.get_mut(&chunk.partition)) else { return Ok(()) };
@@ -425,6 +427,7 @@ impl<'a> Writer<'a> {
                     }
                     self.packer.add(log.id, log.end..end, &batches);
                     (log.end, log.last, log.bytes) = (end, last, log.bytes + batches.len() as u64);
+                    arrival_ms.inspect(|ms| log.note_arrival(*ms));
                     self.copied += batches.len() as u64;
                 }
             }

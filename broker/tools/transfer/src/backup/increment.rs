@@ -73,7 +73,7 @@ impl Increment {
             if header.base_offset < end && end > log.start {
                 return Step::Restart;
             }
-            has_gap |= header.base_offset > end || header.record_count <= header.last_offset_delta;
+            has_gap |= header.base_offset > end || header.intact_offsets() <= header.last_offset_delta.into();
             bytes = Some(bytes.map_or(at.start, |known| known.start)..at.end);
             (end, last) = (header.next_offset(), Some(fingerprint(&header)));
         }

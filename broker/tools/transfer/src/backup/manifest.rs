@@ -68,6 +68,9 @@ pub(super) struct Log {
     /// No gap below this offset hides a tombstone or marker that concerns the stored records. `None` if an earlier release wrote the log.
     #[serde(default)]
     pub(super) proven_to: Option<i64>,
+    /// Ascending offsets, each with a time by which the records below it had come to the cluster. Only a Coreline tells that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) arrivals: Vec<(i64, i64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +93,24 @@ pub(super) struct Pack {
 }
 
 impl Log {
+    /// Notes that all its records had come by this time.
+    pub(super) fn note_arrival(&mut self, by_ms: i64) {
+        const ARRIVALS_MAX: usize = 16;
+        let by_ms = self.arrivals.last().map_or(by_ms, |(_, last_ms)| by_ms.max(*last_ms));
+        self.arrivals.retain(|(end, ms)| *end > self.start && *ms < by_ms);
+        self.arrivals.push((self.end, by_ms));
+        // The records of an entry that goes get the next, later time.
+        let nearest = (1..self.arrivals.len()).min_by_key(|at| self.arrivals[*at].1 - self.arrivals[at.saturating_sub(2)].1);
+        if let Some(at) = nearest.filter(|_| self.arrivals.len() > ARRIVALS_MAX) {
+            self.arrivals.remove(at - 1);
+        }
+    }
+
+    /// A time by which the records below this offset had come.
+    pub(super) fn arrival_ms(&self, end: i64) -> Option<i64> {
+        self.arrivals.iter().find(|(until, _)| *until >= end).map(|(_, ms)| *ms)
+    }
+
     pub(super) fn is_proven(&self) -> bool {
         self.proven_to.is_some_and(|offset| offset >= self.end)
     }

@@ -13,19 +13,20 @@ use coreline_reports::pattern::Pattern;
 use coreline_reports::rights;
 use coreline_wire::acl::{Acl, ResourceType};
 use coreline_wire::ids::{TopicId, TopicPartition};
-use coreline_wire::message::import::{Begin, ClosedTopic, Control, NewTopic, Producers, Purpose, Run};
+use coreline_wire::message::import::{Arrival, Begin, ClosedTopic, Control, NewTopic, Producers, Purpose, Run};
 
 use super::catalog::Catalog;
-use super::manifest::{Cursors, Manifest};
+use super::manifest::{Cursors, Log, Manifest};
 use super::restore_checks::{Chosen, Plan, Progress, Restored, Survey};
 use super::store::Store;
 use super::verify::{self, Findings};
 use super::{Summary, restore_groups, schemas};
+use crate::defaults::{self, Change};
 use crate::groups::queues;
 use crate::restore::estimate::Estimate;
 use crate::restore::filler::{Filler, Records};
 use crate::rules::backup;
-use crate::settings::Defaults;
+use crate::settings::{DURABILITY, Defaults, MIN_ISR};
 use crate::{checks, groups, import, refusal, restore, rules, some_of, topics};
 
 /// What a restore of a backup is asked for.
@@ -55,7 +56,7 @@ pub fn restore(cluster: &mut Cluster, place: &Store, args: &RestoreOptions) -> R
     if args.only_rules {
         return add_rules(args, cluster, &chosen, &survey);
     }
-    let begin = prepare(args, cluster, manifest, &survey)?;
+    let (begin, defaults, coming) = prepare(args, cluster, manifest, &survey)?;
     restore::check_capacity(cluster, std::slice::from_ref(&begin), &Progress::default().note())?;
     let has_imported = follows_import(import::begin(cluster, begin.clone())?.run, closed);
     let mut plan = Plan::make(args, cluster, &chosen, &survey, has_imported)?;
@@ -66,9 +67,10 @@ pub fn restore(cluster: &mut Cluster, place: &Store, args: &RestoreOptions) -> R
         Some(why) => return Err(crate::refusal(format!("{why}; choose another with --backup, or add --allow-unproven"))),
         None => {}
     }
-    let total = check_size_and_age(args, cluster, manifest, &begin, &findings)?;
+    let total = check_size_and_age(args, cluster, manifest, (&begin, &defaults), &findings)?;
     let mut schemas = if args.no_schemas { None } else { schemas::Restore::check(cluster, manifest, survey.is_origin_of(manifest))? };
     plan.schemas_added = schemas.as_ref().map_or(0, schemas::Restore::count);
+    args.common.bring(cluster, coming)?;
     if !args.common.dry_run {
         // First, so that no schema that is registered during the copy takes one of their ids.
         schemas.iter_mut().try_for_each(|schemas| schemas.write(cluster))?;
@@ -190,8 +192,13 @@ fn chosen(args: &RestoreOptions, mut manifest: Manifest) -> Result<Chosen, Failu
     Ok(Chosen { manifest, originals, others })
 }
 
-/// The request that validates the topics, and then creates them.
-fn prepare(args: &RestoreOptions, cluster: &mut Cluster, manifest: &Manifest, survey: &Survey) -> Result<Begin, Failure> {
+/// The request that validates the topics and then creates them, the defaults that they will inherit, and the changes for those.
+fn prepare(
+    args: &RestoreOptions,
+    cluster: &mut Cluster,
+    manifest: &Manifest,
+    survey: &Survey,
+) -> Result<(Begin, Defaults, Vec<Change>), Failure> {
     let closed = &survey.imports.topics;
     let metadata = &survey.metadata;
     let renamed = args.common.name.as_ref().map(|_| format!(", topic {}", args.common.selection.asked().join(","))).unwrap_or_default();
@@ -209,13 +216,15 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, manifest: &Manifest, su
         Some(topic) => topic.state.purpose == Purpose::Import { retires_producers: true },
         None => survey.imports.first_producer_id.is_some(),
     };
-    let (mut defaults, mut topics, nodes) = (Defaults::of(cluster)?, Vec::new(), metadata.brokers.len());
-    for (name, topic) in &manifest.topics {
+    let mut all = Vec::from_iter(manifest.topics.values().map(|topic| topic.settings.clone()));
+    // These defaults follow from the size of a cluster.
+    all.iter_mut().for_each(|settings| settings.default.retain(|key, _| ![MIN_ISR, DURABILITY].contains(&key.as_str())));
+    let is_unused = metadata.topics.iter().all(|topic| topic.internal || begun.contains_key(&topic.name));
+    let (mut defaults, coming) = args.common.defaults(cluster, is_unused.then(|| defaults::of_topics(&all)))?;
+    let (mut topics, nodes) = (Vec::new(), metadata.brokers.len());
+    for ((name, topic), settings) in manifest.topics.iter().zip(all) {
         let replicas =
             args.common.replicas.unwrap_or(if manifest.nodes == 1 && topic.replicas == 1 { -1 } else { topic.replicas.min(nodes) as i16 });
-        let mut settings = topic.settings.clone();
-        // These defaults follow from the size of a cluster.
-        settings.default.retain(|key, _| !["min.insync.replicas", "durability.class"].contains(&key.as_str()));
         // A restore that has begun was allowed to keep its records locally.
         let original = Some(&topic.settings).filter(|_| !begun.contains_key(name));
         let settings = args.common.settings(cluster, &mut defaults, name, &settings, original)?;
@@ -227,7 +236,7 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, manifest: &Manifest, su
     if args.common.replicas.is_none() && manifest.topics.values().any(|topic| topic.replicas > nodes) {
         note!("warning: topics get fewer replicas than they had, because this cluster has only {nodes} running node(s)");
     }
-    Ok(Begin { run: None, source, producers, topics, validate_only: true })
+    Ok((Begin { run: None, source, producers, topics, validate_only: true }, defaults, coming))
 }
 
 /// Where each log begins, or an earlier command has left it.
@@ -244,14 +253,12 @@ fn check_size_and_age(
     args: &RestoreOptions,
     cluster: &mut Cluster,
     manifest: &Manifest,
-    begin: &Begin,
+    (begin, defaults): (&Begin, &Defaults),
     findings: &Findings,
 ) -> Result<u64, Failure> {
     let mut estimate = Estimate::new(checks::sizes(cluster)?, true);
     for (new, topic) in begin.topics.iter().zip(manifest.topics.values()) {
-        // What the new topic does not set has the same value as it had for the original.
-        let mut effective = topic.settings.default.clone();
-        effective.extend(topic.settings.broker.clone().into_iter().chain(new.settings.iter().cloned()));
+        let effective = defaults.values.clone().into_iter().chain(new.settings.iter().cloned()).collect();
         let logs = topic.partitions.iter().filter_map(|log| findings.logs.get(&log.id));
         estimate.add(new, effective, logs.map(|(bytes, oldest_ms)| (*bytes, *oldest_ms..manifest.time_ms)));
     }
@@ -268,6 +275,11 @@ fn fill(filler: &mut Filler<'_>, place: &Store, manifest: &Manifest, ids: &[Topi
     filler.resume(targets.values().copied())?;
     let mut cursors = manifest.starts();
     cursors.0.iter_mut().for_each(|(log, cursor)| *cursor = filler.state(targets[log]).end.max(*cursor));
+    let logs = BTreeMap::from_iter(manifest.logs().map(|(name, _, log)| (log.id, (log, manifest.topics[name].settings.is_of_coreline()))));
+    // Kafka's records count as punctual.
+    let arrival = |(log, is_of_coreline): (&Log, bool), end| {
+        Arrival::UnlessExpired(log.arrival_ms(end).or(is_of_coreline.then_some(manifest.time_ms)))
+    };
     let mut unread = None;
     for pack in &manifest.packs {
         let mut all = Vec::new();
@@ -277,7 +289,7 @@ fn fill(filler: &mut Filler<'_>, place: &Store, manifest: &Manifest, ids: &[Topi
             let Some(batches) = batches.filter(|_| extent.from <= from) else {
                 return Err(unread.unwrap_or_else(|| place.damage(&pack.name, "it has changed since it was verified")).into());
             };
-            all.push(Records { partition: targets[&extent.log], from, batches });
+            all.push(Records { partition: targets[&extent.log], from, batches, arrival: arrival(logs[&extent.log], extent.to) });
         }
         filler.copy(all)?;
     }

@@ -122,7 +122,7 @@ pub(super) fn read(catalog: &Catalog<'_>, manifest: &Manifest, mut cursors: Curs
             let (bytes, oldest) = findings.logs.entry(extent.log).or_insert((0, i64::MAX));
             let mut offsets_left = extent.to - *cursor;
             for (header, at) in pack::batches(&batches).filter(|(header, _)| header.next_offset() > *cursor) {
-                let is_whole = header.record_count > header.last_offset_delta;
+                let is_whole = header.intact_offsets() > header.last_offset_delta.into();
                 offsets_left -= if is_whole { header.next_offset() - header.base_offset.max(*cursor) } else { 0 };
                 *bytes += at.len() as u64;
                 *oldest = if header.max_timestamp < 0 { *oldest } else { header.max_timestamp.min(*oldest) };

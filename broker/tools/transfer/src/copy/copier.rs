@@ -17,7 +17,7 @@ use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_health::health::copies::Pulse;
 use coreline_reports::now_ms;
 use coreline_wire::ErrorCode;
-use coreline_wire::message::import::{LogState, Part, Refusal, Run};
+use coreline_wire::message::import::{Arrival, LogState, Part, Refusal, Run};
 use coreline_wire::record::BatchHeader;
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
@@ -47,6 +47,9 @@ const POLL: Duration = Duration::from_millis(200);
 const REROUTE_EVERY: Duration = Duration::from_secs(2);
 /// Lets records gather when the copy has caught up, since the target flushes each append.
 const LINGER: Duration = Duration::from_millis(20);
+
+/// A copy that had all records so short a time ago gets only new ones.
+const JUST_NOW_MS: i64 = 2_000;
 
 /// What the threads share.
 #[derive(Debug, Default)]
@@ -355,6 +358,7 @@ impl Worker<'_> {
         if is_behind && let Some(next) = self.ask(node, &taken, Duration::ZERO)? {
             self.ahead.insert(node, next);
         }
+        self.date(&taken, &mut parts)?;
         let partitions = Vec::from_iter(taken.iter().map(|chunk| chunk.partition.clone()));
         let appended =
             self.append(&partitions, &parts, |i, track, state| track.appended(state, &taken[i], epochs[&partitions[i]], asked_ms));
@@ -362,6 +366,23 @@ impl Worker<'_> {
             pause(LINGER);
         }
         appended.and(self.locate(&lost)).and(outcome)
+    }
+
+    /// Gives each part the time at which the records of its chunk came to the source.
+    fn date(&mut self, chunks: &[Chunk], parts: &mut [Part]) -> Outcome<()> {
+        if !parts.is_empty() && !self.source.can_import().on_source()? {
+            parts.iter_mut().for_each(|part| part.arrival = Arrival::UnlessExpired(None));
+            return Ok(());
+        }
+        let (board, since_ms) = (self.shared.board(), now_ms() - JUST_NOW_MS);
+        let is_old = |chunk: &&Chunk| board.tracks.get(&chunk.partition).is_some_and(|track| track.caught_up_ms < since_ms);
+        let last = chunks.iter().filter(is_old).map(|chunk| (chunk.partition.clone(), (chunk.next_offset - 1).max(0))).collect();
+        drop(board);
+        let told = self.source.arrivals(&last);
+        for (chunk, part) in chunks.iter().zip(parts) {
+            part.arrival = told.get(&chunk.partition).map_or(Arrival::Now, |at| Arrival::By(at.timestamp));
+        }
+        Ok(())
     }
 
     /// The first offset of a transaction that is open in the copy, and whose marker may be gone from the source. The copy would end it by

@@ -135,6 +135,7 @@ impl Track {
             batches: chunk.batches.clone(),
             fill_to: chunk.next_offset,
             log_start,
+            ..Part::default()
         };
         if passes_gap && copy.last_stable < copy.end { Step::AppendIfMarkersStay(part) } else { Step::Append(part) }
     }
@@ -201,9 +202,9 @@ pub(crate) fn truncated(offset: i64) -> String {
     format!("{TRUNCATED} near offset {offset}, and lost records that were copied")
 }
 
-/// Whether an offset of the chunk has no record.
+/// Whether an offset of the chunk may have lost its record.
 fn has_gaps(chunk: &Chunk) -> bool {
-    let records: i64 = Batches::new(chunk.batches.clone()).flatten().map(|(header, _)| i64::from(header.record_count)).sum();
+    let records: i64 = Batches::new(chunk.batches.clone()).flatten().map(|(header, _)| header.intact_offsets()).sum();
     records < chunk.next_offset - chunk.offset
 }
 
@@ -287,6 +288,14 @@ mod tests {
             track.appended(LogState { is_applied: true, end: 20, ..LogState::default() }, &chunk, 0, 5);
             assert_eq!(track.caught_up_ms, 5);
         }
+    }
+
+    #[test]
+    fn the_gap_of_a_takeover_is_not_doubted() {
+        let (mut track, gap) = (track(10), coreline_wire::record::retain::gap(10, 1_000, 5));
+        let chunk = Chunk { batches: gap.into(), next_offset: 1_010, high_watermark: 1_010, ..chunk(10, None) };
+        assert!(matches!(track.fetched(&chunk, 5, 5), Step::Append(_)));
+        assert_eq!((track.doubts, track.gap_ms), (0, 0));
     }
 
     #[test]

@@ -90,6 +90,7 @@ impl<'a> Migration<'a> {
         let copied_ms = earlier.and_then(|earlier| memo::copied_ms(&survey.ledger.copies, earlier));
         let mut migration = Migration::new(args, clusters, survey, had_imports)?;
         migration.copier.board().progress.copied_ms = copied_ms.unwrap_or(0);
+        migration.persist(Migration::bring_defaults)?;
         migration.persist(Migration::sync_topics)?;
         if !args.cutover {
             fence::lift_leftovers(&mut migration.clusters.source, &migration.survey.names())?;
@@ -224,6 +225,7 @@ impl<'a> Migration<'a> {
         stopped
             .chain(self.survey.refused.values().chain(self.declined.values()).cloned())
             .chain(self.mirror.refused.iter().cloned())
+            .chain(self.shortfall())
             .chain(schemas)
             .collect()
     }
@@ -333,7 +335,7 @@ impl<'a> Migration<'a> {
     pub(crate) fn announce(&mut self, topics: &[Topic]) -> Outcome<()> {
         let mut settings = self.settings_of(&Vec::from_iter(topics.iter().map(|topic| topic.name.clone())))?;
         let mut new = Vec::new();
-        for (topic, values) in topics.iter().filter_map(|topic| Some((topic, settings.remove(&topic.name)?))) {
+        for (topic, values) in topics.iter().filter_map(|topic| Some((topic, settings.remove(&topic.name)?.values))) {
             new.push(plan::new_topic(self.args, &self.survey, topic, values));
         }
         let (run, source) = (Some(self.run).filter(|run| *run > 0), self.survey.label.clone());

@@ -6,6 +6,7 @@ use coreline_client::{Cluster, Partition};
 use coreline_text::visible::harmless;
 use coreline_wire::message::import::{ClosedTopic, Control, LogState, REQUEST_BYTES_MAX};
 
+use super::inheritance::REMEDY;
 use super::migration::Migration;
 use super::rule_sync::{Outlook, Wave};
 use crate::copy::bulletin::Carrier;
@@ -14,12 +15,14 @@ use crate::copy::memo::{self, Memo};
 use crate::copy::trouble::{OnSide, Outcome, Trouble};
 use crate::groups::{self, Group, Groups};
 use crate::rules::protection::Guard;
-use crate::settings::{self, Defaults, Values};
-use crate::tiering;
+use crate::settings::{self, DURABILITY, Defaults, Fitted};
+use crate::{some_of, tiering};
 
 /// What is remembered between two rounds.
 pub(crate) struct Mirror {
-    defaults: Defaults,
+    pub(super) defaults: Defaults,
+    /// Why these topics would keep less on the target than they do on the source.
+    lacking: BTreeMap<String, String>,
     /// See [`Wave::had_imports`].
     had_imports: bool,
     /// The differences between the rules of both clusters that were named in the last round.
@@ -33,8 +36,11 @@ pub(crate) struct Mirror {
 
 impl Mirror {
     pub(crate) fn new(clusters: &mut Clusters, had_imports: bool) -> Outcome<Mirror> {
+        let mut defaults = Defaults::of(&mut clusters.target).on_target()?;
+        defaults.is_standby = clusters.is_standby;
         Ok(Mirror {
-            defaults: Defaults::of(&mut clusters.target).on_target()?,
+            defaults,
+            lacking: BTreeMap::new(),
             had_imports,
             differences: BTreeSet::new(),
             has_rights: Guard::read(&mut clusters.source).on_source()?.protection.is_enforced,
@@ -54,27 +60,49 @@ impl Migration<'_> {
     }
 
     /// For each topic what it sets on the target.
-    pub(crate) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, Values>> {
+    pub(crate) fn settings_of(&mut self, topics: &[String]) -> Outcome<BTreeMap<String, Fitted>> {
         let mut all = BTreeMap::new();
         for (topic, settings) in settings::read(&mut self.clusters.source, topics).on_source()? {
-            let fitted = tiering::fit(&mut self.mirror.defaults, &mut self.clusters.target, &settings, self.args.keep_local).on_target()?;
+            let mut fitted =
+                tiering::fit(&mut self.mirror.defaults, &mut self.clusters.target, &settings, self.args.keep_local).on_target()?;
             fitted.unsupported.iter().for_each(|what| self.say_once(format!("not supported by the target: the topic setting {what}")));
-            all.insert(topic, fitted.values);
+            fitted.pin(|_| self.args.pin_retention);
+            all.insert(topic, fitted);
         }
         Ok(all)
     }
 
     /// A topic whose change is refused holds up no other.
     pub(crate) fn sync_settings(&mut self, names: &[String]) -> Outcome<()> {
-        self.mirror.defaults.values = Defaults::of(&mut self.clusters.target).on_target()?.values;
-        let (wanted, mut due) = (self.settings_of(names)?, Vec::new());
+        self.write_settings(names)?;
+        if self.clusters.is_standby || self.shortfall().is_none() {
+            return Ok(());
+        }
+        self.bring_defaults().and_then(|()| self.write_settings(names))
+    }
+
+    fn write_settings(&mut self, names: &[String]) -> Outcome<()> {
+        self.mirror.defaults.renew(&mut self.clusters.target).on_target()?;
+        let (mut wanted, mut due, is_standby) = (self.settings_of(names)?, Vec::new(), self.clusters.is_standby);
+        self.mirror.lacking.retain(|name, _| self.survey.copies(name) && !wanted.contains_key(name));
         for (topic, mut present) in settings::read(&mut self.clusters.target, names).on_target()? {
-            let Some(values) = wanted.get(&topic) else { continue };
+            let Some(mut fitted) = wanted.remove(&topic) else { continue };
+            // An earlier command may have pinned it. On a standby that is no remedy, but it stays until the defaults have followed.
+            fitted.pin(|name| !is_standby && present.topic.contains_key(name));
+            self.mirror.lacking.extend(fitted.shortfall(&self.mirror.defaults.values).map(|why| (topic.clone(), why)));
+            fitted.pin(|name| present.topic.contains_key(name));
             // Kafka has no such setting, so it is the operator's.
-            present.topic.retain(|name, _| name != "durability.class" || values.contains_key(name));
-            due.push((topic, present.topic, values));
+            present.topic.retain(|name, _| name != DURABILITY || fitted.values.contains_key(name) || is_standby && fitted.is_of_coreline);
+            due.push((topic, present.topic, fitted.values));
         }
         settings::apply_each(&mut self.clusters.target, due).on_target()
+    }
+
+    /// Names the topics that would keep less on the target than they do on the source.
+    pub(crate) fn shortfall(&self) -> Option<String> {
+        let (names, whys): (Vec<_>, Vec<_>) = self.mirror.lacking.iter().filter(|(name, _)| self.survey.copies(name)).unzip();
+        let remedy = if self.clusters.is_standby { "give the standby's nodes the source's value" } else { REMEDY };
+        whys.first().map(|why| format!("the copies of {} would keep less, because {why}; {remedy}", some_of(&names)))
     }
 
     /// Names each change before it is made, and each difference that stays.

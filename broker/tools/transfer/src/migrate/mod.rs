@@ -9,6 +9,7 @@
 //! | `migration` | keeping topics and partitions up with the source |
 //! | `mirror` | the same for settings and group offsets |
 //! | `doubts` | what follows when the copy has passed a gap |
+//! | `inheritance` | the defaults that come along, and the topics that would keep less without them |
 //! | `rule_sync` | reading and changing ACLs, quotas and group settings |
 //! | `registry` | following the source's schema registry |
 //! | `ledger` | the topic that keeps what is remembered from wave to wave |
@@ -23,6 +24,7 @@ mod abandonment;
 pub(crate) mod cutover;
 pub(crate) mod doubts;
 mod fence;
+pub(crate) mod inheritance;
 mod ledger;
 mod lockout;
 pub(crate) mod migration;
@@ -68,6 +70,7 @@ pub struct Options {
     /// Bytes per second.
     pub rate: Option<u64>,
     pub keep_local: bool,
+    pub pin_retention: bool,
     pub without_acls: bool,
     pub without_users: bool,
     pub new_producer_ids: bool,

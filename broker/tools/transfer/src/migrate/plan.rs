@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::rule_sync::{Outlook, Wave};
 use super::survey::Survey;
-use super::{Options, Reporter, fence, obstacles, protection, users};
+use super::{Options, Reporter, fence, inheritance, obstacles, protection, users};
 use crate::capacity::{self, Share};
 use crate::checks::{self, Sizes};
 use crate::copy::clusters::Clusters;
@@ -39,6 +39,8 @@ pub struct Plan {
     pub groups: usize,
     pub acls: usize,
     pub quotas: usize,
+    /// The changes of the target's defaults.
+    pub default_changes: Vec<String>,
     pub rule_changes: Vec<String>,
     /// Where the target's rules stay different from the source's, and why.
     pub rule_differences: Vec<String>,
@@ -51,6 +53,9 @@ pub struct Plan {
     /// Why tiered topics are not copied.
     #[serde(skip)]
     tier_refusals: Vec<String>,
+    /// Why topics would lose records on the target.
+    #[serde(skip)]
+    losses: Vec<String>,
 }
 
 /// A topic of a plan.
@@ -111,6 +116,7 @@ pub(crate) fn check_and_show(
     // A copy that has begun goes on with its other topics.
     let is_strict = survey.closed.is_empty() || survey.copied.is_empty() || args.dry_run || args.cutover;
     let mut refusals = std::mem::take(&mut plan.tier_refusals);
+    refusals.append(&mut plan.losses);
     if is_strict {
         refusals.extend(survey.refused.values().cloned());
         refusals.extend(obstacles::of_copies(clusters, survey)?);
@@ -186,17 +192,40 @@ impl Plan {
     fn add_topics(&mut self, args: &Options, clusters: &mut Clusters, survey: &Survey, sizes: &mut [Sizes; 2]) -> Outcome<Vec<NewTopic>> {
         let mut defaults = Defaults::of(&mut clusters.target).on_target()?;
         let all = settings::read(&mut clusters.source, &survey.names()).on_source()?;
+        defaults.is_standby = clusters.is_standby;
+        if clusters.is_standby {
+            defaults.values.extend(crate::defaults::of_topics(all.values()));
+        } else if let Some(wanted) = inheritance::coming(&mut clusters.source, survey, &all).on_source()? {
+            let (changes, refused) = defaults.expect(&mut clusters.target, &wanted).on_target()?;
+            self.default_changes = changes.iter().map(ToString::to_string).collect();
+            self.unsupported.extend(refused);
+        }
+        let begun = Vec::from_iter(survey.closed.keys().filter(|_| !clusters.is_standby).cloned());
+        let present = settings::read(&mut clusters.target, &begun).on_target()?;
+        let (mut lacking, mut pinned) = (BTreeMap::<String, Vec<&str>>::new(), BTreeMap::<i64, Vec<Topic>>::new());
         let (mut topics, mut unsupported) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
         let mut weaker = BTreeMap::<String, Vec<&str>>::new();
         let has_tiers = all.values().any(settings::Settings::is_tiered);
         let whole_sizes = if has_tiers { coreline_reports::tier::reports::whole_sizes(&mut clusters.source) } else { BTreeMap::new() };
         for (topic, settings) in survey.copied.iter().filter_map(|topic| Some((topic, all.get(&topic.name)?))) {
-            let fitted = tiering::fit(&mut defaults, &mut clusters.target, settings, args.keep_local).on_target()?;
+            let mut fitted = tiering::fit(&mut defaults, &mut clusters.target, settings, args.keep_local).on_target()?;
+            let inherited_ms = fitted.lacking.get("retention.ms").and_then(|ms| ms.parse().ok()).filter(|ms| *ms >= 0);
+            fitted.pin(|name| args.pin_retention || present.get(&topic.name).is_some_and(|copy| copy.topic.contains_key(name)));
+            match (fitted.shortfall(&defaults.values), inherited_ms) {
+                (Some(why), _) => lacking.entry(why).or_default().push(&topic.name),
+                // Kafka deletes by the same rule, wherever the value is set.
+                (None, Some(ms)) if settings.is_of_coreline() => pinned.entry(ms).or_default().push(topic.clone()),
+                (None, _) => {}
+            }
+            let of_copy = |name| fitted.values.get(name).or(defaults.values.get(name)).map(String::as_str);
+            let keeps_more_here = ["local.retention.ms", "local.retention.bytes"].into_iter().any(|name| {
+                settings.get(name).is_some_and(|limit| !limit.starts_with('-')) && of_copy(name).is_none_or(|limit| limit.starts_with('-'))
+            });
             // A copy that has begun was allowed to keep its records locally.
             self.tier_refusals
                 .extend(tiering::obstacle(&topic.name, settings, &fitted).filter(|_| !survey.closed.contains_key(&topic.name)));
             // Sizes are those on the source's disks, which is what a target that uploads keeps too.
-            if settings.is_tiered() && (!fitted.is_tiered() || tiering::is_on(settings.get("remote.log.copy.disable"))) {
+            if settings.is_tiered() && (!fitted.is_tiered() || keeps_more_here || tiering::is_on(settings.get("remote.log.copy.disable"))) {
                 let whole = whole_sizes.range((topic.name.clone(), 0)..(topic.name.clone(), i32::MAX));
                 if whole.clone().count() < topic.partitions.len() {
                     self.warnings.push(format!("topic '{}' needs further space for its records in tiered storage", topic.name));
@@ -220,6 +249,16 @@ impl Plan {
             topics.push(new);
         }
         self.unsupported.extend(unsupported.iter().map(|(setting, topics)| format!("the setting {setting} of {}", topics.join(", "))));
+        let loss = |(why, names): (&String, &Vec<&str>)| {
+            format!("the copies of {} would keep less, because {why}; {}", some_of(names), inheritance::REMEDY)
+        };
+        self.losses.extend(lacking.iter().map(loss));
+        for (ms, topics) in pinned {
+            let names = inheritance::lost_by_pin(&mut clusters.source, &topics, ms).on_source()?;
+            let why = format!("retention.ms={ms} as their own setting would delete late records of {} at once", some_of(&names));
+            self.losses
+                .extend((!names.is_empty()).then(|| format!("{why}; set log.retention.ms={ms} for all brokers of the target instead")));
+        }
         let warning = |(why, names): (&String, &Vec<&str>)| format!("acks=all promises less in {}: {why}", some_of(names));
         self.warnings.extend(weaker.iter().map(warning));
         Ok(topics)

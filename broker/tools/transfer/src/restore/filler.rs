@@ -9,7 +9,7 @@ use coreline_reports::failure::Failure;
 use coreline_reports::meter::Meter;
 use coreline_tier::pack;
 use coreline_wire::ids::{TopicId, TopicPartition};
-use coreline_wire::message::import::{Control, LogState, Part, Run};
+use coreline_wire::message::import::{Arrival, Control, LogState, Part, Run};
 
 use super::retired_producers;
 use crate::import::{self, Ending, Importer, PARTITIONS_AT_ONCE};
@@ -33,6 +33,7 @@ pub(crate) struct Records {
     pub(crate) partition: TopicPartition,
     pub(crate) from: i64,
     pub(crate) batches: Bytes,
+    pub(crate) arrival: Arrival,
 }
 
 impl<'a> Filler<'a> {
@@ -60,21 +61,21 @@ impl<'a> Filler<'a> {
 
     /// Appends to several partitions at once.
     pub(crate) fn copy(&mut self, all: Vec<Records>) -> Result<(), Failure> {
-        let mut left: Vec<(TopicPartition, Bytes)> = Vec::new();
-        for Records { partition, from, batches } in all {
+        let mut left: Vec<(TopicPartition, Bytes, Arrival)> = Vec::new();
+        for Records { partition, from, batches, arrival } in all {
             let batches = if self.retires_producers { retired_producers::move_up(batches)? } else { batches };
             let first = pack::batches(&batches).find(|(header, _)| header.next_offset() > from);
-            left.extend(first.map(|(_, at)| (partition, batches.slice(at.start..))));
+            left.extend(first.map(|(_, at)| (partition, batches.slice(at.start..), arrival)));
         }
         while !left.is_empty() {
             self.meter.show(self.copied, self.total);
-            let parts = Vec::from_iter(left.iter_mut().map(|(partition, rest)| {
+            let parts = Vec::from_iter(left.iter_mut().map(|(partition, rest, arrival)| {
                 let len = pack::batches(rest).map(|(_, at)| at.end).find(|end| *end >= PART_BYTES).unwrap_or(rest.len());
-                Part { partition: *partition, batches: rest.split_to(len), ..Part::default() }
+                Part { partition: *partition, batches: rest.split_to(len), arrival: *arrival, ..Part::default() }
             }));
             self.copied += parts.iter().map(|part| part.batches.len() as u64).sum::<u64>();
             self.append(parts)?;
-            left.retain(|(_, rest)| !rest.is_empty());
+            left.retain(|(_, rest, _)| !rest.is_empty());
         }
         Ok(())
     }

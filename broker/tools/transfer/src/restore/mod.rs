@@ -21,6 +21,8 @@ use coreline_wire::message::import::{Begin, ClosedTopic, Control, Producers};
 
 use self::filler::Filler;
 use crate::capacity::{self, Share};
+use crate::defaults::{self, Change};
+use crate::migrate::inheritance::REMEDY;
 use crate::selection::Selection;
 use crate::settings::{Defaults, Settings, Values};
 use crate::{import, refusal, some_of, tiering, unfinished};
@@ -40,6 +42,8 @@ pub struct Options {
     pub allow_expired: bool,
     /// Leave out the settings of tiered storage.
     pub keep_local: bool,
+    /// Make an inherited value a topic's own where the cluster's default keeps less.
+    pub pin_retention: bool,
     /// Go on even if more users can use the restored topics than the originals.
     pub no_acls: bool,
     /// Make all checks, and change nothing.
@@ -47,7 +51,25 @@ pub struct Options {
 }
 
 impl Options {
-    /// What a restored topic sets to behave as `wanted` says. It is refused if `original` is tiered and the copy would not be.
+    /// The defaults that restored topics will inherit, and the changes for that. `coming` are those of their old cluster, unless this one
+    /// has topics of its own. Changes nothing.
+    pub(crate) fn defaults(&self, cluster: &mut Cluster, coming: Option<Values>) -> Result<(Defaults, Vec<Change>), Failure> {
+        let mut defaults = Defaults::of(cluster)?;
+        let (changes, refused) = coming.map(|wanted| defaults.expect(cluster, &wanted)).transpose()?.unwrap_or_default();
+        refused.iter().for_each(|what| note!("warning: this cluster cannot have {}", harmless(what)));
+        Ok((defaults, changes))
+    }
+
+    /// Makes those changes, after all checks.
+    pub(crate) fn bring(&self, cluster: &mut Cluster, mut changes: Vec<Change>) -> Result<(), Failure> {
+        let verb = if self.dry_run { "would" } else { "will" };
+        changes.iter().for_each(|change| note!("{verb} {}, as the topics had it", harmless(&change.to_string())));
+        let refused = if self.dry_run { Vec::new() } else { defaults::apply(cluster, &mut changes, false)? };
+        refused.first().map_or(Ok(()), |what| Err(Failure::Failed(format!("this cluster cannot have {what}"))))
+    }
+
+    /// What a restored topic sets to behave as `wanted` says. It is refused if the copy would keep less, or if `original` is tiered and the
+    /// copy would not be. There is no `original` once the restore has begun.
     pub(crate) fn settings(
         &self,
         cluster: &mut Cluster,
@@ -59,6 +81,10 @@ impl Options {
         let mut fitted = tiering::fit(defaults, cluster, wanted, self.keep_local)?;
         if let Some(why) = original.and_then(|original| tiering::obstacle(name, original, &fitted)) {
             return Err(refusal(why));
+        }
+        fitted.pin(|_| self.pin_retention || original.is_none());
+        if let Some(why) = fitted.shortfall(&defaults.values) {
+            return Err(refusal(format!("topic '{name}' would keep less than it did: {why}; {REMEDY}")));
         }
         fitted.unsupported.iter().for_each(|what| note!("warning: topic '{}' cannot have {}", harmless(name), harmless(what)));
         fitted.values.extend(self.configs.iter().cloned());

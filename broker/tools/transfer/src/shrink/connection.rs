@@ -9,7 +9,7 @@ use coreline_client::{ClientError, Cluster, To};
 use coreline_reports::meter::Meter;
 use coreline_reports::moment::show_bytes;
 use coreline_wire::ErrorCode;
-use coreline_wire::message::import::{Control, Imports, LogState, Part, Refusal, Run};
+use coreline_wire::message::import::{Arrival, Control, Imports, LogState, Part, Refusal, Run};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::{Fault, GroupOffsets, Plan, Site, checks};
@@ -90,6 +90,11 @@ impl Site for Connection {
     async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault> {
         let sent = self.cluster.import_send(node, run, parts)?;
         Ok(self.cluster.import_receive(sent)?)
+    }
+
+    fn arrival(&mut self, partition: i32, offset: i64) -> Arrival {
+        let told = self.cluster.arrivals(&[((self.topic.clone(), partition), offset)].into());
+        told.values().next().map_or(Arrival::Now, |at| Arrival::By(at.timestamp))
     }
 
     async fn fetch(&mut self, node: i32, request: FetchRequest) -> Result<FetchResponse, Fault> {

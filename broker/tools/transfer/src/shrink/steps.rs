@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use coreline_wire::message::import::{ClosedTopic, Control, Imports, LogState, Part, Refusal, Run};
+use coreline_wire::message::import::{Arrival, ClosedTopic, Control, Imports, LogState, Part, Refusal, Run};
 use coreline_wire::{TopicId, TopicPartition};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
@@ -44,6 +44,10 @@ pub trait Site {
     async fn append(&mut self, node: i32, run: Run, parts: Vec<Part>) -> Result<Vec<Result<LogState, Refusal>>, Fault>;
     /// Fetch, in version 12.
     async fn fetch(&mut self, node: i32, request: FetchRequest) -> Result<FetchResponse, Fault>;
+    /// When the record at this offset of an old partition has come.
+    fn arrival(&mut self, _partition: i32, _offset: i64) -> Arrival {
+        Arrival::Now
+    }
     /// Fails for good if the topic has clients that must stop first.
     async fn check_clients(&mut self) -> Result<(), Fault>;
     /// All groups with offsets in the topic.
@@ -288,7 +292,7 @@ impl Shrink {
         target: usize,
         reached: &mut i64,
     ) -> Result<Part, Fault> {
-        let mut out = Vec::new();
+        let (mut out, mut arrival) = (Vec::new(), Arrival::Now);
         if let Some((index, from)) = plan.next(target, *reached) {
             let Source { end, shift, .. } = plan.sources[index];
             for Fetched { batch, is_visible } in self.reader().read(site, index, old.leaders[index], from..end).await? {
@@ -300,9 +304,10 @@ impl Shrink {
                 }
                 *reached = batch.header().next_offset() + shift;
             }
+            arrival = site.arrival(index as i32, (*reached - shift - 1).max(from));
         }
         let fill_to = if plan.next(target, *reached).is_none() { plan.end_of(target) } else { 0 };
-        Ok(Part { batches: out.into(), fill_to, log_start: plan.sources[target].start, ..Part::default() })
+        Ok(Part { batches: out.into(), fill_to, log_start: plan.sources[target].start, arrival, ..Part::default() })
     }
 
     /// A new leader can have records that were never committed, and a weak durability class can lose some.

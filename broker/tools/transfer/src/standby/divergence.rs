@@ -80,11 +80,11 @@ pub(super) fn find(clusters: &mut Clusters, partition: &Partition, ours: Ours, l
         let Some(live) = live.filter(|live| ours.end <= live.offsets.end) else {
             return Ok(Divergence { cutback: None, can_go_on: false });
         };
-        let next = if last_epoch > 0 { live.next(&mut clusters.source, partition, ours.end)? } else { None };
+        let next = if ours.end > 0 { live.next(&mut clusters.source, partition, ours.end)? } else { None };
         // The epochs of a log never go back.
         return Ok(Divergence {
             cutback: None,
-            can_go_on: next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) >= last_epoch,
+            can_go_on: !is_in_gap(next, ours.end) && next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) >= last_epoch,
         });
     };
     let last_epoch = last.partition_leader_epoch.max(0);
@@ -120,7 +120,13 @@ pub(super) fn find(clusters: &mut Clusters, partition: &Partition, ours: Ours, l
         cutback.aborted = aborted_by_markers(&mut clusters.source, partition, id, from..live.offsets.end).on_source()?;
     }
     // A replica tells the void batches from their successors by the epoch.
-    Ok(Divergence { cutback: Some(cutback), can_go_on: next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) > last_epoch })
+    let is_later = next.map_or(live.leader_epoch, |next| next.partition_leader_epoch) > last_epoch;
+    Ok(Divergence { cutback: Some(cutback), can_go_on: is_later && !is_in_gap(next, from) })
+}
+
+/// Whether the live site has left this offset out. A log that ends there cannot take the batch of that gap.
+fn is_in_gap(next: Option<BatchHeader>, offset: i64) -> bool {
+    next.is_some_and(|next| next.is_gap() && next.base_offset < offset)
 }
 
 /// By producer id, the first offsets of the transactions that began before these offsets, and that the markers at their start abort.

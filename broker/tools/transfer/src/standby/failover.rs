@@ -26,7 +26,7 @@ use super::cutback::{self, Cutback, Reader};
 use super::point::Point;
 use super::receipts::Receipted;
 use super::roles::Change;
-use super::{Options, Report, deletions, fallback, site};
+use super::{Options, Report, deletions, fallback, gap, site};
 use crate::copy::clusters::View;
 use crate::copy::memo::{self, Memo};
 use crate::copy::trouble::{OnSide, Outcome, Trouble};
@@ -103,14 +103,17 @@ fn execute(args: &Options, from: &Settings, target: &mut Cluster, memo: &Memo) -
     }
     // The cuts have raised leader epochs.
     let copies = site::copies(target).on_target()?;
-    let logs = abort_open_transactions(target, run, &copies)?;
+    let mut logs = abort_open_transactions(target, run, &copies)?;
+    let safe_ms = memo.standby.as_ref().and_then(|state| state.safe_ms(memo.copied_ms.unwrap_or(0)));
+    let gaps = gap::leave(target, run, &copies, &mut logs, safe_ms.map(|ms| now_ms() - ms))?;
     Fault::PromotionEndsEarly.exit_if_planted();
     let copies = copies.into_iter().filter(|copy| goes_back(copy, plan.point.as_ref()));
     let copies = BTreeMap::from_iter(copies.map(|copy| (copy.name.clone(), copy)));
-    let groups = match &plan.point {
+    let mut groups = match &plan.point {
         Some(point) => point.groups.clone(),
         None => groups::stored(target, |_| true).on_target()?,
     };
+    gap::pass(&mut groups, &gaps);
     for why in mirror::set_groups(target, (None, groups), &copies, &logs, false)?.1 {
         note!("warning: a group keeps the older offsets that it has here: {}", harmless(&why));
     }
@@ -273,7 +276,7 @@ impl Plan {
             ),
             (
                 named(&|copy| leaderless(copy) > 0),
-                "these topics have partitions without a leader, which open uncut when their node returns; then `coreline transaction list \
+                "these topics have partitions without a leader, which open uncut and without a gap when their node returns; then `coreline transaction list \
                  --hanging` shows what is still open there",
             ),
             (
@@ -286,8 +289,14 @@ impl Plan {
     }
 
     fn lines(&self, memo: &Memo) -> Vec<String> {
-        [self.findings(memo), vec![format!("abort the open transactions, and open {} to clients", count(self.copies.len(), "topic"))]]
-            .concat()
+        [
+            self.findings(memo),
+            vec![format!(
+                "abort the open transactions, leave a gap in the offsets, and open {} to clients",
+                count(self.copies.len(), "topic")
+            )],
+        ]
+        .concat()
     }
 
     /// What the promotion keeps, what it cuts, and the warnings.

@@ -16,6 +16,7 @@ use coreline_wire::message::import::{ClosedTopic, Control};
 use coreline_wire::message::site::{BUCKETS, Digest, Watch, bucket};
 use coreline_wire::message::standby::Request;
 
+use super::inheritance::Inheritance;
 use super::points::Points;
 use super::repair::Repair;
 use super::roles::{Change, Pair};
@@ -50,13 +51,14 @@ const CHORES: &[Chore] = &[
     (1, |following| following.mirror_rules()),
     (1, |following| following.check_rights()),
     (1, |following| following.mirror_users()),
+    (1, |following| following.follow_defaults()),
     (1, |following| following.follow_deletions()),
     (1, |following| following.follow_topics()),
     (30, |following| following.copy.measure()),
     (1, |following| following.follow_settings()),
     (1, |following| following.copy.sync_due_schemas()),
     (0, |following| following.advance_point()),
-    (10, |following| following.settle()),
+    (10, |following| if following.keeps_all() { following.settle() } else { Ok(()) }),
     (0, |following| following.repair()),
     // In months, a topic may well have to be copied anew more than a few times.
     (3_600, |following| Ok(following.copy.tries.clear())),
@@ -100,6 +102,7 @@ pub(super) struct Following<'a> {
     /// The source is a Coreline, which tells its credentials and can drain its commits.
     pub(super) is_coreline: bool,
     pub(super) rules: Rules,
+    pub(super) inheritance: Inheritance,
     pub(super) points: Points,
     pub(super) repair: Option<Repair>,
     duties: Vec<Duty>,
@@ -149,6 +152,7 @@ impl<'a> Following<'a> {
             survey,
             is_coreline,
             rules,
+            inheritance: Inheritance::default(),
             points,
             repair: None,
             duties,
@@ -223,6 +227,7 @@ impl<'a> Following<'a> {
         self.look()?;
         self.rules.distrust();
         self.mirror_rules().and_then(|()| self.mirror_users())?;
+        if self.digests().is_some() { self.follow_defaults() } else { self.follow_defaults_now() }?;
         self.follow_deletions().and_then(|()| self.follow_topics())?;
         if self.digests().is_some() { self.follow_settings() } else { self.copy.sync_settings(&self.copy.survey.names()) }?;
         self.copy.sync_schemas(true)
@@ -296,6 +301,10 @@ impl<'a> Following<'a> {
         }
         if !names.is_empty() {
             self.copy.sync_settings(&names)?;
+            // The source may have raised a default a moment ago.
+            if self.copy.shortfall().is_some() {
+                self.follow_defaults_now().and_then(|()| self.copy.sync_settings(&names))?;
+            }
         }
         due.into_iter().for_each(|place| self.settings[place].note(of(place)));
         Ok(())

@@ -11,8 +11,10 @@
 //! | `follow` | the service: which way it copies, and when it takes over from another instance |
 //! | `following` | the chores of a running copy, and what it tells both sites |
 //! | `rules`, `deletions`, `repair` | following users and rules; following deletions; comparing a topic and copying it anew |
+//! | `inheritance`, `mode` | following the defaults of topics; following the mode of authorization |
 //! | `point`, `taker`, `offsets`, `points` | a recovery point; taking one; reading group offsets for it; storing it |
 //! | `switch`, `failover` | `promote` while the source runs, and after its loss |
+//! | `gap` | the offsets that a takeover leaves out |
 //! | `rejoin`, `divergence` | making a cluster with a past a standby; where its logs part from the source's |
 //! | `cutback` | moving the end of a log to `lost/tails/` |
 //! | `fallback` | keeping a topic's records while it is copied anew |
@@ -25,6 +27,9 @@ mod failover;
 mod fallback;
 mod follow;
 mod following;
+mod gap;
+mod inheritance;
+mod mode;
 mod offsets;
 mod point;
 mod points;
@@ -35,6 +40,7 @@ mod roles;
 mod rules;
 mod site;
 mod status;
+mod stragglers;
 mod surplus;
 mod switch;
 mod taker;

@@ -103,6 +103,7 @@ impl Point {
             batches,
             fill_to: 0,
             log_start: end,
+            ..Part::default()
         };
         match Importer::knowing(own.state.run, std::slice::from_ref(own)).append(standby, vec![part]).on_target()?[0].is_applied {
             true => Ok(()),

@@ -102,9 +102,10 @@ impl Following<'_> {
     }
 
     fn copy_rules(&mut self) -> Outcome<()> {
+        let is_enforced = Guard::read(&mut self.copy.clusters.source).on_source()?.protection.is_enforced;
+        let (is_to_enforce, mut denial) = (self.prepare_mode(is_enforced)?, None);
         let Differences { due, wanted, warnings } = differences(self.args, &mut self.copy.clusters, &self.rules.spared)?;
         warnings.into_iter().for_each(|warning| self.copy.say_once(format!("warning: {warning}")));
-        let is_enforced = Guard::read(&mut self.copy.clusters.source).on_source()?.protection.is_enforced;
         if wanted != self.rules.last.0 || is_enforced != self.copy.mirror.has_rights {
             (self.rules.last, self.copy.mirror.has_rights) = ((wanted, false), is_enforced);
         }
@@ -114,12 +115,18 @@ impl Following<'_> {
             self.copy.meter.end();
             let done = due.iter().filter(|change| !refused.contains_key(&change.rule));
             done.for_each(|change| note!("as on the source: {}", harmless(&change.to_string())));
-            if let Some((_, what)) = refused.iter().find(|(rule, _)| rule.acl().is_some_and(|acl| acl.permission == Permission::Deny)) {
-                return Err(Trouble::failed(format!("no record is copied, because the standby cannot take a denial: {what}")));
-            }
-            refused.into_values().for_each(|what| self.copy.say_once(format!("not supported by the target: {what}")));
+            let is_denial = |rule: &changes::Rule| rule.acl().is_some_and(|acl| acl.permission == Permission::Deny);
+            denial = refused.iter().find(|(rule, _)| is_denial(rule)).map(|(_, what)| what.clone());
+            let others = refused.into_iter().filter(|(rule, _)| !is_denial(rule));
+            others.for_each(|(_, what)| self.copy.say_once(format!("not supported by the target: {what}")));
         }
-        site::check_protection(self.args, &mut self.copy.clusters)
+        if is_to_enforce {
+            self.enforce()?;
+        }
+        if let Some(what) = denial {
+            return Err(Trouble::failed(format!("no record is copied, because the standby cannot take a denial: {what}")));
+        }
+        site::check_protected(self.args, &mut self.copy.clusters, |_| Ok(false))
     }
 
     /// Brokers leave out of their lists what a user may not see, so a new ACL can hide topics and groups from the copy.

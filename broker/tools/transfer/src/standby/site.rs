@@ -119,14 +119,23 @@ pub(super) fn open(args: &Options, from: &Settings, to: &Settings) -> Outcome<(C
     Ok((clusters, survey))
 }
 
-/// Fails if the standby would show everybody what the source protects.
+/// Fails if the standby would show everybody what the source protects, even once it follows the mode of authorization.
 pub(super) fn check_protection(args: &Options, clusters: &mut Clusters) -> Outcome<()> {
+    check_protected(args, clusters, super::mode::can_enforce)
+}
+
+/// The same for a standby that enforces ACLs by now, or of which `will_enforce` says so.
+pub(super) fn check_protected(args: &Options, clusters: &mut Clusters, will_enforce: fn(&mut Clusters) -> Outcome<bool>) -> Outcome<()> {
     if args.copy.without_acls || protection::guarded(&mut clusters.source, Vec::new()).on_source()?.is_none() {
         return Ok(());
     }
     let (source, target) = (Guard::read(&mut clusters.source).on_source()?, Guard::read(&mut clusters.target).on_target()?);
     let why = match target.protection.is_enforced {
-        false => "the source enforces ACLs and the standby does not: run `coreline acl mode on` there",
+        false if will_enforce(clusters)? => return Ok(()),
+        false => {
+            "the source enforces ACLs and the standby does not, where this command would lose its rights: log in there as an administrator, \
+             so that it can run `coreline acl mode on`"
+        }
         true if target.is_open(crate::UNUSED_NAME) && !source.is_open(crate::UNUSED_NAME) => {
             "only the standby lets everybody use a topic without ACLs: set its allow.everyone.if.no.acl.found to false"
         }

@@ -123,7 +123,10 @@ fn plan(clusters: &mut Clusters, survey: &Survey, from: &Settings, to: &Settings
     ];
     if survey.source.cluster_id != survey.target.cluster_id {
         steps.push("warning: the cluster ids differ, so all clients must restart".to_owned());
+    } else {
+        steps.extend(super::stragglers::warnings(&mut clusters.source));
     }
+    steps.extend(super::inheritance::differences(clusters)?);
     Ok(steps)
 }
 

@@ -18,6 +18,8 @@ use coreline_tier::{Flaw, unless_outage};
 use coreline_wire::ids::Offset;
 
 use super::store::{Listing, check_pack};
+use crate::defaults::keys;
+use crate::settings::Values;
 
 /// A store as it was listed.
 pub(super) struct Inventory<'a> {
@@ -33,6 +35,8 @@ pub(super) struct StoredTopic {
     pub(super) tier: Id,
     /// That of the pack that was written last, with the name, partitions and settings of a later description.
     pub(super) context: Context,
+    /// The retention that it inherited, by the names for topics, as far as that is known.
+    pub(super) inherited: Values,
     pub(super) written_ms: i64,
     /// It was deleted, and waited for its removal.
     pub(super) is_deleted: bool,
@@ -163,7 +167,9 @@ impl<'a> Inventory<'a> {
 }
 
 impl StoredTopic {
-    fn follow(&mut self, description: Description) {
+    fn follow(&mut self, mut description: Description) {
+        let defaults = description.settings.extract_if(.., |(name, _)| Description::DEFAULTS.contains(&name.as_str()));
+        self.inherited = defaults.filter_map(|(name, value)| Some((keys::of_brokers(&name)?.name.to_owned(), value))).collect();
         self.context.partitions = self.context.partitions.max(description.partitions);
         self.ends = description.ends;
         // Whatever the clocks say: a pack may have been on its way at the change.

@@ -19,6 +19,7 @@ use serde::Serialize;
 use super::inventory::{Inventory, StoredLog, StoredTopic};
 use super::{copy, store};
 use crate::address::StoreAddress;
+use crate::defaults::keys;
 use crate::restore::estimate::Estimate;
 use crate::settings::{self, Defaults};
 use crate::topics::{self, Offsets};
@@ -197,7 +198,7 @@ fn check_choice(args: &RestoreOptions, chosen: &[Chosen]) -> Result<(), Failure>
     Err(refusal(format!("remote storage lacks records of {}; add --skip-damaged, or --exclude", some_of(&Vec::from_iter(damaged)))))
 }
 
-/// Makes all checks of the cluster. Returns the request that creates each topic, and the bytes that are left to copy.
+/// Makes all checks of the cluster, and then brings the defaults along. Returns the request that creates each topic, and the bytes that are left to copy.
 fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chosen: &[Chosen]) -> Result<(Vec<Begin>, u64), Failure> {
     let needed = Vec::from_iter(checks::TO_WRITE.iter().copied().filter(|(on, _)| *on != ResourceType::Group));
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(chosen.iter().map(|topic| topic.name.clone()))))?;
@@ -208,7 +209,11 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chos
     }
     let ends = begun(cluster, chosen)?;
     let is_stalled = !args.common.keep_local && has_unclaimed_store(cluster, library);
-    let (mut defaults, mut estimate) = (Defaults::of(cluster)?, Estimate::new(checks::sizes(cluster)?, !is_stalled));
+    let is_unused = topics::all(cluster)?.topics.iter().all(|topic| topic.internal || ends.contains_key(&(topic.name.clone(), 0)));
+    let mut inherited = settings::Values::new();
+    chosen.iter().for_each(|topic| keys::widen(&mut inherited, &topic.stored.inherited));
+    let (mut defaults, coming) = args.common.defaults(cluster, is_unused.then_some(inherited))?;
+    let mut estimate = Estimate::new(checks::sizes(cluster)?, !is_stalled);
     let (mut begins, mut total) = (Vec::new(), 0);
     for topic in chosen {
         let (new, effective) = new_topic(args, cluster, &mut defaults, topic)?;
@@ -225,6 +230,7 @@ fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chos
     for begin in &begins {
         cluster.import_control(&Control::Begin(begin.clone()))?;
     }
+    args.common.bring(cluster, coming)?;
     Ok((begins, total))
 }
 
@@ -273,8 +279,8 @@ fn new_topic(
     topic: &Chosen,
 ) -> Result<(NewTopic, settings::Values), Failure> {
     let own = topic.stored.context.settings.iter().chain(&args.common.configs).cloned().collect();
-    // A pack has only the topic's own settings, and not the defaults of its cluster.
-    let wanted = settings::Settings { topic: own, default: defaults.values.clone(), ..settings::Settings::default() };
+    // Of the defaults of its cluster, a store has only the retention.
+    let wanted = settings::Settings { topic: own, broker: topic.stored.inherited.clone(), default: defaults.values.clone() };
     let values = args.common.settings(cluster, defaults, &topic.name, &wanted, Some(&wanted))?;
     let new = NewTopic {
         name: topic.name.clone(),

@@ -11,7 +11,7 @@ use coreline_storage::io::Disk;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
-use coreline_wire::message::import::{LogState, Part, Refusal, Run};
+use coreline_wire::message::import::{Arrival, LogState, Part, Refusal, Run};
 use coreline_wire::record::{BatchHeader, Batches, Origin, RawBatch, ValidBatch, retain};
 
 use super::{COPIED_BYTES_MAX, held_for};
@@ -77,6 +77,7 @@ struct Filling<'a, D: Disk> {
     epoch: LeaderEpoch,
     end: Offset,
     is_applied: bool,
+    arrival: Arrival,
     deadline: Instant,
 }
 
@@ -90,7 +91,8 @@ impl<'a, D: Disk> Filling<'a, D> {
     ) -> Result<Self, Refusal> {
         let partition = partitions.get(part.partition)?;
         let (epoch, end) = (partition.leader_epoch(), partition.log.log_end_offset());
-        let mut filling = Filling { partitions, partition, run, epoch, end, is_applied: part.expected_end == Some(end.get()), deadline };
+        let (is_applied, arrival) = (part.expected_end == Some(end.get()), part.arrival);
+        let mut filling = Filling { partitions, partition, run, epoch, end, is_applied, arrival, deadline };
         filling.check()?;
         if !filling.is_applied {
             return Ok(filling);
@@ -157,8 +159,11 @@ impl<'a, D: Disk> Filling<'a, D> {
         loop {
             self.check_replicas()?;
             let context = AppendContext { now_ms: time::now_ms(), leader_epoch: self.epoch, origin: AppendOrigin::Replica };
+            let (before_ms, retention_ms) = (self.partition.log.arrival_ms(self.end), self.partition.config().log.retention_ms);
+            let arrival_ms = self.arrival.of_batch(batch.header().max_timestamp, before_ms, retention_ms, context.now_ms);
             match self.partition.log.append_in_run(&batch, context, run_bytes) {
                 Ok(appended) => {
+                    arrival_ms.inspect(|ms| self.partition.log.backdate(*ms));
                     partitions.metrics().appended(self.partition.id.topic, batch.header().record_count as u64, bytes as u64);
                     self.partition.appended(std::mem::replace(&mut self.end, appended.last_offset.next()), bytes);
                     partitions.replicator().inspect(|replicator| replicator.appended(&self.partition));

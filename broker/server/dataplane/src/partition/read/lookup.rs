@@ -35,6 +35,13 @@ pub mod marker {
     pub const LATEST_TIERED: i64 = -5;
     /// First offset not yet in tiered storage.
     pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
+    /// Those below this one never come from a client.
+    pub(super) const ARRIVALS: i64 = i64::MIN / 2;
+
+    /// Asks when the record at this offset has arrived.
+    pub fn arrival_of(offset: i64) -> i64 {
+        i64::MIN + offset.clamp(0, i64::MAX / 2)
+    }
 }
 
 /// Answers each query in order.
@@ -93,6 +100,11 @@ async fn list_offset<D: Disk>(
         marker::EARLIEST_LOCAL => return with_epoch(Some(log.log_start_offset().max(partition.log_start()))),
         marker::LATEST_TIERED => return with_epoch(partition.tier_ends().last_uploaded),
         marker::EARLIEST_PENDING_UPLOAD => return with_epoch(partition.tier_ends().first_pending),
+        ..marker::ARRIVALS => {
+            let known = Box::pin(log.find_arrival(Offset::new(query.timestamp - i64::MIN), time::now_ms())).await;
+            let (until, by_ms) = known.unwrap_or((Offset::NONE, -1));
+            return found(until, by_ms, LeaderEpoch::NONE);
+        }
         marker::MAX_TIMESTAMP => log.max_timestamp(end).await,
         timestamp => log.offset_for_timestamp(timestamp, end).await,
     };
@@ -147,9 +159,11 @@ fn epoch_end<D: Disk>(partitions: &PartitionManager<D>, query: &EpochQuery) -> E
     match checked {
         Err(error) => EpochFound { error, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE },
         // The end of that epoch may not be copied yet, and a consumer would take the log end for a truncation.
-        Ok(partition) if partition.is_filling() && query.leader_epoch >= partition.log.latest_epoch() => {
-            EpochFound { error: crate::partition::lifecycle::closed::NOT_YET, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE }
-        }
+        Ok(partition) if partition.is_filling() && query.leader_epoch >= partition.log.latest_epoch() => EpochFound {
+            error: crate::partition::lifecycle::closed::NOT_YET,
+            leader_epoch: LeaderEpoch::NONE,
+            end_offset: EpochFound::OPEN_END,
+        },
         Ok(partition) => {
             let (leader_epoch, end_offset) = partition.epoch_end_offset(query.leader_epoch);
             EpochFound { error: ErrorCode::None, leader_epoch, end_offset }

@@ -119,7 +119,7 @@ impl<D: Disk> Partition<D> {
         if end == self.log.log_start_offset() {
             self.absence.set(Absence::Harmless);
         }
-        self.absence.get() != Absence::Harmless && next.next_offset() - end.get() > i64::from(next.record_count)
+        self.absence.get() != Absence::Harmless && next.next_offset() - end.get() > next.intact_offsets()
     }
 
     /// After [`Partition::meets_compacted`]: true if the log has to be copied again, because tombstones or markers for its records may be

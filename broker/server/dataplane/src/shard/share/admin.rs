@@ -98,10 +98,14 @@ async fn standing(
     let log = log_range(shard, id, deadline).await;
     let from_first = Snapshot::at(log.as_ref().map_or(Offset::ZERO, |log| log.start));
     let snapshot = stored.as_ref().map_or(&from_first, |value| &*value.snapshot);
+    let gaps = shard.image().imports.gaps.get(&id.topic).and_then(|all| all.get(&id.partition).copied()).unwrap_or_default();
+    let in_gaps = |log: &Range<Offset>| -> i64 {
+        gaps.within(log.start.get()..log.end.get()).map(|gap| snapshot.lag(gap.start.into(), gap.end.into())).sum()
+    };
     let progress = Progress {
         start_offset: snapshot.start.get(),
         leader_epoch: stored.as_ref().map_or(0, |value| value.stamp.leader_epoch.get().max(0)),
-        lag: log.map_or(-1, |log| snapshot.lag(log.start, log.end)),
+        lag: log.map_or(-1, |log| snapshot.lag(log.start, log.end) - in_gaps(&log)),
     };
     Some(Standing { progress, finished: snapshot.finished_ranges() })
 }
