@@ -9,11 +9,13 @@
 //! - v10: topic ids; unknown ones return UNKNOWN_TOPIC_ID
 //!
 //! Partitions without a committed offset return offset -1 without an error, even if the group does not exist. Diverges: one that was
-//! added after the group's first offset in its topic returns its log start offset.
+//! added after the group's first offset in its topic returns its log start offset, and after an undelete or a switch, one that a member
+//! was reading returns the offset at which that member had begun.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
+use coreline_coordinator::cluster::Cluster;
 use coreline_coordinator::messages::{FetchAnswer, FetchedOffset, OffsetFetch};
 use coreline_coordinator::partition::partition_of;
 use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
@@ -79,11 +81,13 @@ async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: 
     // A consumer that came early would take a missing or outdated offset for its position. Tools that list all offsets get them.
     let names_closed = asked.topics.iter().flatten().any(|(name, _)| shard.image().is_closed(name) && gate.topic(name));
     // A standby can be read by groups too, which only cannot commit.
-    if names_closed && shard.image().standby().is_none() && !super::import_control::is_importer(shard, ctx) {
+    if names_closed && shard.image().standby().is_none() && !shard.is_importer(ctx) {
         return FetchAnswer { error: ErrorCode::CoordinatorLoadInProgress, topics: Vec::new() };
     }
     let group_id = asked.group_id.clone();
-    let mut answer = shard.groups.fetch(asked).await;
+    let client = is_named.then(|| client_key(ctx));
+    let locked = Some(shard.image()).filter(|image| !is_named && image.standby().is_some()).map(Cluster::new);
+    let mut answer = shard.groups.fetch(OffsetFetch { client, locked, ..asked }).await;
     // After NOT_COORDINATOR, librdkafka never asks for these offsets again, and its consumer reads nothing. It retries the other code.
     // Other clients keep NOT_COORDINATOR, so that they look for another coordinator if this node is cut off.
     if answer.error == ErrorCode::NotCoordinator && ctx.uses_librdkafka() && is_named_as_coordinator(shard, &group_id) {
@@ -93,8 +97,13 @@ async fn fetch(shard: &Rc<Shard>, ctx: &RequestContext, gate: &Gate<'_>, asked: 
     for (_, partitions) in answer.topics.iter_mut().filter(|(name, _)| is_named && !gate.topic(name)) {
         partitions.iter_mut().for_each(|offset| *offset = FetchedOffset::none(offset.partition));
     }
-    coreline_dataplane::shard::group::log_starts::fill_in(shard, &mut answer).await;
+    coreline_dataplane::shard::group::log_starts::fill_in(shard, &group_id, &mut answer).await;
     answer
+}
+
+/// The sender of a request, as the coordinator knows its members.
+pub(super) fn client_key(ctx: &RequestContext) -> u64 {
+    coreline_coordinator::messages::client_key(ctx.client_id.as_deref().unwrap_or_default(), &format!("/{}", ctx.peer.ip()))
 }
 
 /// True if this node's metadata gives the group to this node, although the node may doubt it (`shard/group/fence.rs`).
@@ -127,6 +136,7 @@ fn group_by_id(group: &by_id::OffsetFetchGroup, require_stable: bool, image: &Me
         member_epoch: group.member_epoch,
         topics: group.topics.as_ref().map(|topics| topics.iter().filter_map(named).collect()),
         require_stable,
+        ..OffsetFetch::default()
     }
 }
 
@@ -173,6 +183,7 @@ fn one_group(request: OffsetFetchRequest) -> OffsetFetch {
         member_epoch: -1,
         topics: request.topics.map(|topics| topics.into_iter().map(|topic| (topic.name.to_string(), topic.partition_indexes)).collect()),
         require_stable: request.require_stable,
+        ..OffsetFetch::default()
     }
 }
 
@@ -184,6 +195,7 @@ fn several_groups(request: OffsetFetchRequest) -> impl Iterator<Item = OffsetFet
         member_epoch: group.member_epoch,
         topics: group.topics.map(|topics| topics.into_iter().map(|topic| (topic.name.to_string(), topic.partition_indexes)).collect()),
         require_stable,
+        ..OffsetFetch::default()
     })
 }
 

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use coreline_metadata::planted::planted;
+use coreline_wire::message::import::Purpose;
 use coreline_wire::{ErrorCode, TopicId};
 
 use coreline_metadata::access::authorizer::Sight;
@@ -133,6 +134,18 @@ impl Cluster {
     /// Whether the topic with this id is deleted, and can be brought back.
     pub(crate) fn is_kept(&self, id: TopicId) -> bool {
         self.0.deleted_topic(id).is_some()
+    }
+
+    /// The present name, which is a hidden one while it is deleted, and the partition count of a topic.
+    pub(crate) fn live_or_kept(&self, id: TopicId) -> Option<(&str, i32)> {
+        let topic = self.0.topic(id)?;
+        Some((&*topic.name, i32::try_from(topic.partitions.len()).ok()?))
+    }
+
+    /// The topics that a switch has locked on the site that it leaves: names, ids and partition counts.
+    pub(crate) fn handed_over(&self) -> impl Iterator<Item = (&str, (TopicId, i32))> {
+        let locked = self.0.imports.closed.iter().filter(|(_, closure)| closure.purpose == Purpose::Handover);
+        locked.filter_map(|(id, _)| self.live_or_kept(*id).map(|(name, count)| (name, (*id, count))))
     }
 
     /// Whether the topic with this id has been deleted and brought back.

@@ -273,6 +273,8 @@ pub struct OffsetCommit {
     pub transaction: Option<(Producer, Permit)>,
     /// All its topics are closed to the members, so it counts whatever the state of the group.
     pub is_import: bool,
+    /// No client has sent it: these are the offsets that were found for [`Implied::Interrupted`].
+    pub settles_places: bool,
 }
 
 /// The offsets of one topic.
@@ -331,6 +333,16 @@ pub struct OffsetFetch {
     pub topics: Option<Vec<(String, Vec<i32>)>>,
     /// KIP-447: `UNSTABLE_OFFSET_COMMIT` for partitions with offsets of an open transaction.
     pub require_stable: bool,
+    /// The [`client_key`] of a sender that names its partitions, as a member does.
+    pub client: Option<u64>,
+    /// The metadata of a site that a switch has locked. The positions of running members then count as offsets.
+    pub locked: Option<crate::cluster::Cluster>,
+}
+
+/// Stands for a client id on a host, which is all that the connections of one consumer have in common. It is stored: 64-bit FNV-1a.
+pub fn client_key(client_id: &str, client_host: &str) -> u64 {
+    let bytes = client_host.bytes().chain([0]).chain(client_id.bytes());
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 /// Committed offsets of one group.
@@ -364,17 +376,10 @@ pub struct FetchedOffset {
 pub enum Implied {
     /// The first record, because the partition was added.
     Start,
-    /// The one that it had when the topic was deleted.
-    Resumed(std::sync::Arc<Resumption>),
-}
-
-/// How that place is found (`group/interruption.rs`).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Resumption {
-    /// It is that of the first record from this time on, and at most the end at the deletion.
-    pub since_ms: i64,
-    /// It is the first record if, in one of these other partitions, that rule gives this offset or a later one.
-    pub backlogs: Vec<(i32, Offset)>,
+    /// Where a member had begun when the topic was deleted (`group/interruption.rs`).
+    Interrupted(crate::group::record::Interruption),
+    /// Where a member has begun that still runs.
+    Running(crate::group::record::Interruption),
 }
 
 impl FetchedOffset {

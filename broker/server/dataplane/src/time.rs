@@ -98,7 +98,7 @@ pub fn monotonic_us() -> u64 {
 }
 
 /// The same in milliseconds.
-pub(crate) fn monotonic_ms() -> i64 {
+pub fn monotonic_ms() -> i64 {
     (monotonic_us() / 1_000) as i64
 }
 

@@ -150,6 +150,7 @@ impl World {
             transaction: None,
             topics: vec![TopicCommit { name: name.to_owned(), id: topic, partitions }],
             is_import: false,
+            settles_places: false,
         };
         self.request(who, GroupRequest::Commit(request));
     }

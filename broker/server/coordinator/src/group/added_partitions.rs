@@ -14,13 +14,13 @@ use super::deleted_topics::look_again_soon;
 use super::write::{PendingWrite, Removal};
 use super::{Context, Slot};
 use crate::cluster::Cluster;
-use crate::group::record::{Interruption, OffsetValue, Record};
+use crate::group::record::{OffsetValue, Record};
 
 /// The offsets of one group in one topic.
 pub(super) type Stored = BTreeMap<i32, OffsetValue>;
 
 /// Offsets of a deleted topic with the same name do not count, and -1 is how clients commit none.
-pub(super) fn is_place_in(value: &OffsetValue, id: TopicId) -> bool {
+fn is_place_in(value: &OffsetValue, id: TopicId) -> bool {
     value.topic_id == id && value.offset >= Offset::ZERO
 }
 
@@ -43,19 +43,18 @@ pub(super) fn added(cluster: &Cluster, name: &str, stored: &Stored) -> Range<i32
 
 /// Whether a stored -1 only keeps the group from getting a place in this partition. It is not listed.
 pub(super) fn is_deletion(partition: i32, value: &OffsetValue) -> bool {
-    value.offset < Offset::ZERO && (value.interruption.is_some() || value.first_partitions.is_some_and(|first| partition >= first))
+    value.offset < Offset::ZERO && value.interruption.is_none() && value.first_partitions.is_some_and(|first| partition >= first)
 }
 
 /// The records that say so for these deleted offsets of a topic, as far as the offsets that stay would give them a place.
 pub(super) fn deletions(ctx: &Context<'_>, (group, topic): (&str, &str), stored: &Stored, deleted: &BTreeSet<i32>) -> Vec<Record> {
     let Some((id, count)) = ctx.cluster.topic(topic) else { return Vec::new() };
     let staying = stored.iter().filter(|(partition, value)| !deleted.contains(partition) && is_place_in(value, id)).map(|(_, value)| value);
-    let Some(model) = staying.max_by_key(|value| (value.interruption.is_some(), value.first_partitions.is_some())) else {
+    let Some(model) = staying.max_by_key(|value| value.first_partitions.is_some()) else {
         return Vec::new();
     };
     let (offset, leader_epoch, commit_timestamp_ms) = (Offset::NONE, LeaderEpoch::NONE, ctx.now.wall_ms);
-    let interruption = model.interruption.map(|one| Interruption { backlog_from: Offset::NONE, ..one });
-    let none = OffsetValue { offset, leader_epoch, metadata: String::new(), commit_timestamp_ms, interruption, ..model.clone() };
+    let none = OffsetValue { offset, leader_epoch, metadata: String::new(), commit_timestamp_ms, ..model.clone() };
     let record = |partition: &i32| Record::Offset {
         group: group.to_owned(),
         topic: topic.to_owned(),

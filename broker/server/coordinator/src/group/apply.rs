@@ -138,6 +138,7 @@ impl GroupCoordinator {
             group.check();
             slot.groups.insert(group.id.clone(), Group::Classic(group));
         }
+        slot.inherit_members();
         let mut deleted = std::mem::take(&mut slot.deleted_topics);
         deleted.extend(removed);
         slot.forget_topics(&mut ctx, deleted.into_iter().collect());

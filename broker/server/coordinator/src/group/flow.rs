@@ -9,7 +9,7 @@ use super::consumer::Waiting;
 use super::{Action, Context, Group, GroupCoordinator, GroupEvent, Slot, Timer, Token, search_later};
 use crate::Now;
 use crate::cluster::ClusterChange;
-use crate::messages::GroupRequest;
+use crate::messages::{GroupRequest, OffsetCommit};
 
 /// If a publication changes more topics than this, all consumer groups check their subscriptions.
 const TOPICS_CHECKED_MAX: usize = 64;
@@ -20,6 +20,12 @@ impl GroupCoordinator {
         let ClusterChange { cluster, topics, deleted, names_changed, rights_changed } = change;
         let has_renamed = cluster.has_other_deletions_than(&self.cluster);
         self.slots.iter_mut().for_each(|slot| slot.may_have_misplaced |= has_renamed);
+        let interrupted = Vec::from_iter(topics.iter().filter(|_| has_renamed).filter_map(|name| {
+            // A coordinator that has come meanwhile has not seen the deletion, so the return counts too.
+            let deleted = self.cluster.topic(name).filter(|(id, _)| cluster.is_kept(*id));
+            Some((name.as_str(), deleted.or_else(|| cluster.topic(name).filter(|(id, _)| self.cluster.is_kept(*id)))?))
+        }));
+        self.slots.iter_mut().filter(|_| !interrupted.is_empty()).for_each(|slot| slot.interrupt(&interrupted));
         self.cluster = cluster;
         if names_changed {
             self.regexes.names_changed();
@@ -77,6 +83,12 @@ impl GroupCoordinator {
 
 impl Slot {
     pub(super) fn dispatch(&mut self, ctx: &mut Context<'_>, token: Token, request: GroupRequest, nonce: [u8; 16], is_full: bool) {
+        if let Some(error) = self.refusal_of_standby(ctx, &request) {
+            return ctx.answer(token, request.refuse(error));
+        }
+        if let GroupRequest::Commit(found @ OffsetCommit { settles_places: true, .. }) = &request {
+            return self.settle_places(ctx, token, found);
+        }
         let is_new = || request.group_id().is_some_and(|id| !self.groups.contains_key(id));
         if is_full && (matches!(request, GroupRequest::ConsumerHeartbeat(_)) || request.creates_roster()) && is_new() {
             return ctx.answer(token, request.refuse(ErrorCode::CoordinatorNotAvailable));

@@ -34,6 +34,7 @@ mod returns;
 pub mod roster;
 pub mod share;
 mod sizes;
+mod standby;
 mod state;
 pub mod streams;
 mod subscription;
@@ -166,6 +167,8 @@ struct Slot {
     deleted_topics: BTreeSet<Deletion>,
     /// Some offsets may be stored under a name that their topic no longer has.
     may_have_misplaced: bool,
+    /// What the members of running groups were told.
+    readers: BTreeMap<String, interruption::Readers>,
     /// The last check of retention has kept an offset only because its record may exist.
     has_idle_offsets: bool,
     /// The groups of which that check has kept nothing else.

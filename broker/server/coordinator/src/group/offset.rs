@@ -1,16 +1,15 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetFetch: checks who may commit, and returns the committed offsets.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
 
 use super::added_partitions::{added, first_partitions, is_deletion};
-use super::interruption::{handed_on, resumption};
 use super::state::ClassicState;
 use super::write::PendingWrite;
 use super::{ClassicGroup, Context, Group, Image, Slot, TEXT_BYTES_MAX, Token};
+use crate::cluster::Cluster;
 use crate::group::record::{OffsetValue, Record};
 use crate::messages::{CommitAnswer, FetchAnswer, FetchedOffset, GroupResponse, Implied, OffsetCommit, OffsetFetch, TopicCommit};
 
@@ -55,28 +54,33 @@ impl Slot {
         let known = after_moves.as_ref().or_else(|| self.image.offsets.get(&request.group_id));
         // Its tombstone may be in flight, or wait for a transaction. It must not pass for an offset of a new topic with that name.
         let is_valid = |value: &OffsetValue| !ctx.cluster.is_gone(value.topic_id) && !ctx.cluster.is_kept(value.topic_id);
-        let resumption =
-            |name: &str, stored| ctx.cluster.topic(name).and_then(|(id, count)| Some((Arc::new(resumption(stored, id)?), 0..count)));
+        let (no_offsets, mut leaving) = (BTreeMap::new(), BTreeMap::new());
+        for (name, topic) in request.locked.iter().flat_map(Cluster::handed_over) {
+            leaving.extend(Some((name, self.positions(&request.group_id, name, topic))).filter(|(_, places)| !places.is_empty()));
+        }
+        let stored_in = |name: &str| known.and_then(|topics| topics.get(name)).unwrap_or(&no_offsets);
         let of_topic = |name: &str, wanted: Vec<i32>| {
-            let Some(stored) = known.and_then(|topics| topics.get(name)) else {
-                return wanted.into_iter().map(FetchedOffset::none).collect();
-            };
-            let (added, resumed) = (added(ctx.cluster, name, stored), resumption(name, stored));
+            let (stored, leaving) = (stored_in(name), leaving.get(name));
+            let added = added(ctx.cluster, name, stored);
             let implied = |partition, place| FetchedOffset { offset: Offset::ZERO, implied: Some(place), ..FetchedOffset::none(partition) };
-            let fetch = |partition| match (stored.get(&partition).filter(|value| is_valid(value)), &resumed) {
-                (Some(value), _) => fetched(partition, value),
-                (None, _) if added.contains(&partition) => implied(partition, Implied::Start),
-                (None, Some((place, all))) if all.contains(&partition) => implied(partition, Implied::Resumed(Arc::clone(place))),
-                (None, _) => FetchedOffset::none(partition),
-            };
+            let fetch =
+                |partition| match (stored.get(&partition).filter(|value| is_valid(value)), leaving.and_then(|all| all.get(&partition))) {
+                    (Some(OffsetValue { interruption: Some(note), .. }), _) => implied(partition, Implied::Interrupted(*note)),
+                    (Some(value), _) => fetched(partition, value),
+                    (None, _) if added.contains(&partition) => implied(partition, Implied::Start),
+                    (None, Some(note)) => implied(partition, Implied::Running(*note)),
+                    (None, None) => FetchedOffset::none(partition),
+                };
             Vec::from_iter(wanted.into_iter().map(fetch))
         };
         let all = || {
-            let named = known.into_iter().flatten().map(|(name, stored)| {
+            let names = BTreeSet::from_iter(known.into_iter().flatten().map(|(name, _)| name.as_str()).chain(leaving.keys().copied()));
+            let named = names.into_iter().map(|name| {
+                let stored = stored_in(name);
                 let valid = stored.iter().filter(|(_, value)| is_valid(value)).map(|(partition, _)| *partition);
-                let implied = resumption(name, stored).map_or_else(|| added(ctx.cluster, name, stored), |(_, all)| all);
+                let implied = added(ctx.cluster, name, stored).chain(leaving.get(name).into_iter().flat_map(|all| all.keys().copied()));
                 let is_listed = |partition: &i32| stored.get(partition).is_none_or(|value| !is_deletion(*partition, value));
-                (name.clone(), Vec::from_iter(BTreeSet::from_iter(valid.chain(implied).filter(is_listed))))
+                (name.to_owned(), Vec::from_iter(BTreeSet::from_iter(valid.chain(implied).filter(is_listed))))
             });
             named.filter(|(_, partitions)| !partitions.is_empty()).collect()
         };
@@ -91,6 +95,9 @@ impl Slot {
             for offset in partitions.iter_mut().filter(|offset| is_unstable(offset.partition)) {
                 *offset = FetchedOffset { error: ErrorCode::UnstableOffsetCommit, ..FetchedOffset::none(offset.partition) };
             }
+        }
+        if let Some(client) = request.client {
+            self.note_readers(ctx, group, client, &topics);
         }
         ctx.answer(token, GroupResponse::Fetch(FetchAnswer { error: ErrorCode::None, topics }));
     }
@@ -122,8 +129,6 @@ fn commit_records(ctx: &Context<'_>, image: &Image, request: OffsetCommit) -> (V
         let is_deleted = || ctx.cluster.is_gone(topic_id) || ctx.cluster.is_kept(topic_id);
         let is_outdated = ctx.cluster.name(topic_id).map_or_else(is_deleted, |name| name != topic);
         let first_partitions = first_partitions(ctx.cluster, (&topic, topic_id), image.offsets.get(&request.group_id));
-        let stored = image.offsets.get(&request.group_id).and_then(|topics| topics.get(&topic));
-        let resumed = stored.and_then(|stored| Some((stored, resumption(stored, topic_id)?.since_ms)));
         for commit in partitions {
             if is_outdated {
                 outcomes.push((commit.partition, ErrorCode::CoordinatorLoadInProgress));
@@ -145,7 +150,7 @@ fn commit_records(ctx: &Context<'_>, image: &Image, request: OffsetCommit) -> (V
                 leader_epoch: if has_expiry { LeaderEpoch::NONE } else { commit.leader_epoch },
                 topic_id,
                 first_partitions,
-                interruption: resumed.map(|(stored, since_ms)| handed_on(stored, topic_id, commit.partition, since_ms)),
+                interruption: None,
                 metadata,
                 commit_timestamp_ms,
                 expire_timestamp_ms,

@@ -8,8 +8,8 @@
 //! Everything is big-endian. Strings have an i16 length and blobs an i32 length; v4 has compact lengths and tagged fields, of which only
 //! the topic id is known. A record without a value is a tombstone. Like Kafka 4.3, this writes offset key v1 with value v4 (v3 without a
 //! topic id, v1 with an individual expiry), and group key v2 with value v3. Unlike Kafka, it puts the topic id after a value v1, and a
-//! count of partitions (i32) after that id or under tag 10,000 of v4. An [`Interruption`] (two i64) follows that count, or has
-//! tag 10,001. The records of the other kinds of groups are in `roster`.
+//! count of partitions (i32) after that id or under tag 10,000 of v4. An [`Interruption`] (i64, u64) has
+//! tag 10,001 of v4. The records of the other kinds of groups are in `roster`.
 //! Other key versions are skipped.
 //!
 //! Used by the driver for both directions and by `group::image` for replay.
@@ -72,27 +72,30 @@ pub struct OffsetValue {
     pub topic_id: TopicId,
     /// How many partitions that topic had at the group's first offset in it; see `added_partitions.rs`. Stored only with a topic id.
     pub first_partitions: Option<i32>,
-    /// Set if the topic was deleted or brought back while the group read it. Stored only with a topic id.
+    /// With the offset -1: how the place is found that a member had when the topic was deleted. Stored only with a topic id.
     pub interruption: Option<Interruption>,
 }
 
-/// Where a group was when its members lost their positions with a topic; see `interruption.rs`.
+/// Who has asked a partition's leader where to begin, and when; see `interruption.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Interruption {
-    /// Since when its members had their partitions, wall clock milliseconds.
+    /// It has not asked before this time, in milliseconds since 1970.
     pub since_ms: i64,
-    /// If this partition has its first record since then at this offset or later, the group was reading older ones. -1 tells nothing.
-    pub backlog_from: Offset,
+    /// Its [`client_key`](crate::messages::client_key).
+    pub client: u64,
 }
 
 impl Interruption {
+    /// No leader remembers that far back, so the place is the first record.
+    pub const UNKNOWN: Interruption = Interruption { since_ms: 0, client: 0 };
+
     fn to_bytes(self) -> Vec<u8> {
-        [self.since_ms.to_be_bytes(), self.backlog_from.get().to_be_bytes()].concat()
+        [self.since_ms.to_be_bytes(), self.client.to_be_bytes()].concat()
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Interruption> {
-        let (since, offset) = bytes.split_first_chunk()?;
-        Some(Interruption { since_ms: i64::from_be_bytes(*since), backlog_from: Offset::new(i64::from_be_bytes(offset.try_into().ok()?)) })
+        let (since, client) = bytes.split_first_chunk()?;
+        Some(Interruption { since_ms: i64::from_be_bytes(*since), client: u64::from_be_bytes(client.try_into().ok()?) })
     }
 }
 
@@ -248,7 +251,6 @@ fn encode_offset(value: &OffsetValue) -> Result<Vec<u8>, RecordError> {
         if value.topic_id != TopicId::ZERO {
             out.put(&value.topic_id.0);
             out.extend(value.first_partitions.into_iter().flat_map(i32::to_be_bytes));
-            out.extend(value.first_partitions.and(value.interruption).into_iter().flat_map(Interruption::to_bytes));
         }
     } else if value.topic_id != TopicId::ZERO {
         out.i16(OFFSET_VALUE_VERSION_WITH_TOPIC_ID);
@@ -292,7 +294,7 @@ fn decode_offset(bytes: &[u8]) -> Result<OffsetValue, RecordError> {
     let mut topic_id = cursor.rest().first_chunk().filter(|_| version == 1).map_or(TopicId::ZERO, |id| TopicId(*id));
     let count = |bytes: &[u8]| bytes.first_chunk().copied().map(i32::from_be_bytes);
     let after_id = cursor.rest().get(size_of::<TopicId>()..).filter(|_| version == 1).unwrap_or_default();
-    let (mut first_partitions, mut interruption) = (count(after_id), after_id.get(size_of::<i32>()..).and_then(Interruption::from_bytes));
+    let (mut first_partitions, mut interruption) = (count(after_id), None);
     form.tags(cursor, |tag, bytes| match tag {
         TOPIC_ID_TAG => topic_id = bytes.try_into().map_or(topic_id, TopicId),
         FIRST_PARTITIONS_TAG => first_partitions = count(bytes),

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use coreline_metadata::deleted::{former_name, is_hidden_name};
+use coreline_metadata::deleted::is_hidden_name;
 
 use super::admin::{append_in_parts, tombstone};
 use super::write::{PendingWrite, Removal};
@@ -30,15 +30,13 @@ fn replaces(moving: &OffsetValue, present: Option<&OffsetValue>) -> bool {
     present.is_none_or(|present| present.topic_id != moving.topic_id || age(moving) > age(present))
 }
 
-impl Slot {
-    /// The offset as it belongs under the present name of its topic, with that name.
-    fn moved<'a>(&self, cluster: &'a Cluster, group: &str, stored_as: &str, value: &OffsetValue) -> Option<(&'a str, OffsetValue)> {
-        let (name, topic_id) = cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms)?;
-        let interruption =
-            value.interruption.or_else(|| self.has_subscriber(group, former_name(name)).then(|| self.interruption(group, value)));
-        Some((name, OffsetValue { topic_id, interruption, ..value.clone() }))
-    }
+/// The offset as it belongs under the present name of its topic, with that name.
+fn moved<'a>(cluster: &'a Cluster, stored_as: &str, value: &OffsetValue) -> Option<(&'a str, OffsetValue)> {
+    let (name, topic_id) = cluster.renamed(stored_as, value.topic_id, value.commit_timestamp_ms)?;
+    Some((name, OffsetValue { topic_id, ..value.clone() }))
+}
 
+impl Slot {
     /// Moves the offsets of all groups, and looks again later if there were any.
     pub(super) fn follow_renamed(&mut self, ctx: &mut Context<'_>) {
         if !self.may_have_misplaced {
@@ -60,6 +58,7 @@ impl Slot {
                 groups.extend(new_name(cluster, topic, value).map(|_| group.clone()));
             }
         }
+        groups.extend(self.readers.iter().filter(|(_, readers)| !readers.due.is_empty()).map(|(group, _)| group.clone()));
         self.may_have_misplaced = !groups.is_empty();
         for group in &groups {
             if ctx.writes.len() >= ctx.config.max_pending_writes / 2 {
@@ -72,9 +71,10 @@ impl Slot {
         }
     }
 
-    /// Moves those offsets of one group that can move now.
-    pub(super) fn move_offsets(&self, ctx: &mut Context<'_>, group: &str) {
+    /// Moves those offsets of one group that can move now, and stores its places that are due.
+    pub(super) fn move_offsets(&mut self, ctx: &mut Context<'_>, group: &str) {
         let records = self.moves(ctx, group);
+        self.readers.get_mut(group).into_iter().for_each(|readers| readers.due.clear());
         if !records.is_empty() {
             append_in_parts(ctx, records, PendingWrite::Offsets(Removal::default()));
         }
@@ -100,7 +100,7 @@ impl Slot {
         let mut copies: BTreeMap<Key<'_>, OffsetValue> = BTreeMap::new();
         let mut vacated = Vec::new();
         for (from, value) in &latest {
-            let Some((name, value)) = self.moved(ctx.cluster, group, from.0, value) else { continue };
+            let Some((name, value)) = moved(ctx.cluster, from.0, value) else { continue };
             let to = (name, from.1);
             if is_in_transaction(&to) {
                 continue;
@@ -109,6 +109,15 @@ impl Slot {
                 copies.insert(to, value);
             }
             vacated.extend(Some(*from).filter(|from| !is_in_transaction(from)));
+        }
+        let in_flight = ctx.writes.offsets_of_group(group).filter_map(|(record, _)| match record {
+            Record::Offset { partition, value, .. } => Some((*partition, value.as_ref()?)),
+            _ => None,
+        });
+        let pending = self.image.pending.of(group).map(|(_, partition, value)| (partition, value));
+        let known = latest.iter().map(|(key, value)| (key.1, *value)).chain(pending).chain(in_flight);
+        for (key, place) in self.due_places(ctx, group, known).into_iter().filter(|(key, _)| !is_in_transaction(key)) {
+            copies.entry(key).or_insert(place);
         }
         // One topic may get the name that another one has just lost.
         vacated.retain(|key| !copies.contains_key(key));
@@ -131,7 +140,7 @@ impl Slot {
             offsets.entry(name.clone()).or_default().insert(partition, value.clone());
         }
         for (name, partition, value) in all() {
-            let Some((name, value)) = self.moved(cluster, group, name, value).filter(|(name, _)| !is_hidden_name(name)) else { continue };
+            let Some((name, value)) = moved(cluster, name, value).filter(|(name, _)| !is_hidden_name(name)) else { continue };
             let partitions = offsets.entry(name.to_owned()).or_default();
             if replaces(&value, partitions.get(&partition)) {
                 partitions.insert(partition, value);

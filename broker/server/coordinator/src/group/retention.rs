@@ -33,6 +33,7 @@ impl GroupCoordinator {
             slot.follow_renamed(&mut ctx);
             slot.retention(&mut ctx, &BTreeSet::new());
             slot.count_partitions(&mut ctx);
+            slot.forget_readers(ctx.cluster);
             slot.consumer_retention(&mut ctx);
             slot.streams_retention(&mut ctx);
             actions.append(&mut ctx.actions);

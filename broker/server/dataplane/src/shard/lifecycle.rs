@@ -80,6 +80,8 @@ pub struct Lifecycle {
     pub attendance: super::topic::import_runs::Attendance,
     /// Since when this node knows each deleted topic.
     pub deletions: super::topic::deletion::KnownDeletions,
+    /// Where this node has told clients to begin.
+    pub told: super::group::told::Told,
     /// The signs of the node's health.
     pub vitals: super::node::vitals::Vitals,
 }
@@ -96,6 +98,7 @@ impl Lifecycle {
             commit_pause: Default::default(),
             attendance: Default::default(),
             deletions: Default::default(),
+            told: Default::default(),
             vitals: Default::default(),
         }
     }

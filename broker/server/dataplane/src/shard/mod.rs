@@ -185,6 +185,17 @@ impl Shard {
         Gate::new(Rc::clone(&self.authorizer.borrow()), ctx)
     }
 
+    /// Whether a request is of the commands that import, such as those of a standby.
+    pub fn is_importer(&self, ctx: &RequestContext) -> bool {
+        use coreline_metadata::access::Origin;
+        ctx.claims_to_import() && self.gate(ctx).as_for(coreline_wire::ApiKey::ImportControl).quiet().admits()
+    }
+
+    /// The client of a fetch as quotas see it.
+    pub(crate) fn fetching_client<'a>(&self, ctx: &'a RequestContext) -> crate::quota::shard::QuotaClient<'a> {
+        crate::quota::shard::QuotaClient { is_importer: self.quotas.active() && self.is_importer(ctx), ..ctx.quota_client() }
+    }
+
     /// Counts the shards that a produce or fetch request has used, and whether it has sent a message to another one.
     pub(crate) fn count_use(&self, ctx: &RequestContext, used: impl Iterator<Item = ShardId>, has_crossed: bool) {
         if self.count > 1 {
@@ -209,6 +220,9 @@ impl Shard {
         let has_settings = is_first || publication.delta.features_changed || publication.delta.configs_changed.iter().any(brokers);
         if has_settings {
             node::cordon::apply(self, &publication.image);
+        }
+        if self.id == ShardId::METADATA {
+            self.lifecycle.told.follow(self.node_id(), &self.image(), publication, crate::time::monotonic_ms());
         }
         self.partitions.apply(&publication.image, &publication.delta).await?;
         if publication.delta.client_quotas_changed {

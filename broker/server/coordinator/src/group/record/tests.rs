@@ -319,11 +319,11 @@ proptest! {
     fn an_offset_survives_its_bytes(
         group in ".{0,20}", topic in ".{0,9}", partition in any::<i32>(), offset in any::<i64>(), leader_epoch in any::<i32>(),
         metadata in ".{0,30}", commit_timestamp_ms in any::<i64>(), topic_id in 0u8..3, count in any::<Option<i32>>(),
-        place in any::<Option<(i64, i64)>>(), expire_timestamp_ms in -1i64..1,
+        place in any::<Option<(i64, u64)>>(), expire_timestamp_ms in -1i64..1,
     ) {
         let (offset, leader_epoch, topic_id) = (Offset::new(offset), LeaderEpoch::new(leader_epoch), TopicId([topic_id; 16]));
         let first_partitions = count.filter(|_| topic_id != TopicId::ZERO);
-        let interruption = first_partitions.and(place).map(|(since_ms, at)| Interruption { since_ms, backlog_from: Offset::new(at) });
+        let interruption = first_partitions.and(place).filter(|_| expire_timestamp_ms < 0).map(|(since_ms, client)| Interruption { since_ms, client });
         let leader_epoch = if expire_timestamp_ms < 0 { leader_epoch } else { LeaderEpoch::NONE };
         let value = Some(OffsetValue {
             offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id, first_partitions, interruption,

@@ -417,6 +417,7 @@ impl World {
             transaction: None,
             topics: vec![TopicCommit { name: TOPICS[self.draw(2) as usize].to_owned(), id, partitions }],
             is_import: false,
+            settles_places: false,
         })
     }
 

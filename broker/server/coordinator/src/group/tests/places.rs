@@ -3,15 +3,22 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use coreline_metadata::import::ImportRecord;
+use coreline_metadata::record::MetadataRecord;
+use coreline_metadata::replay::replay_batch;
 use coreline_metadata::restore::Restore;
 use coreline_metadata::{MetadataImage, PartitionImage, TopicImage};
 use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use coreline_wire::message::import::{Closure, Purpose};
 
 use crate::cluster::{Cluster, ClusterChange};
-use crate::group::record::Record;
+use crate::group::record::{Interruption, Record};
 use crate::group::{Action, Event, GroupEvent, Timer};
 use crate::machine::{LogRecord, Machine, Token};
-use crate::messages::{GroupRequest, GroupResponse, OffsetCommit, OffsetDelete, OffsetFetch, PartitionCommit, TopicCommit};
+use crate::messages::{
+    ConsumerHeartbeat, GroupRequest, GroupResponse, Implied, OffsetCommit, OffsetDelete, OffsetFetch, PartitionCommit, TopicCommit,
+    client_key,
+};
 use crate::{GroupConfig, GroupCoordinator, Now};
 
 const ID: TopicId = TopicId([1; 16]);
@@ -45,11 +52,15 @@ impl World {
         self.apply(Event::Loaded { partition: 0 });
     }
 
+    fn image(&self) -> MetadataImage {
+        let (mut image, partition) = (MetadataImage::empty(), PartitionImage::new(&[], &[], BrokerId::NONE, LeaderEpoch::ZERO));
+        assert!(Restore(&mut image).add_topic(TopicImage { id: ID, name: "t".into(), partitions: vec![partition; self.partitions] }));
+        image
+    }
+
     fn grow(&mut self, partitions: usize) {
         self.partitions = partitions;
-        let (mut image, partition) = (MetadataImage::empty(), PartitionImage::new(&[], &[], BrokerId::NONE, LeaderEpoch::ZERO));
-        assert!(Restore(&mut image).add_topic(TopicImage { id: ID, name: "t".into(), partitions: vec![partition; partitions] }));
-        let (cluster, topics) = (Cluster::new(image.into()), ["t".to_owned()].into());
+        let (cluster, topics) = (Cluster::new(self.image().into()), ["t".to_owned()].into());
         let change = ClusterChange { cluster, topics, deleted: Rc::new([]), names_changed: false, rights_changed: false };
         self.apply(Event::Own(GroupEvent::Published(change)));
     }
@@ -99,6 +110,37 @@ impl World {
             named.iter().filter(|fetched| fetched.offset != Offset::NONE).eq(all.iter().filter(|fetched| fetched.offset != Offset::NONE))
         );
         named.iter().map(|fetched| fetched.offset.get()).collect()
+    }
+
+    /// A member with the client id `c` joins, and gets all partitions.
+    fn join(&mut self, group: &str) {
+        let request = ConsumerHeartbeat {
+            group_id: group.into(),
+            member_id: "m".into(),
+            rebalance_timeout_ms: 1_000,
+            topics: Some(["t".to_owned()].into()),
+            owned: Some(Default::default()),
+            client_id: "c".into(),
+            ..Default::default()
+        };
+        self.send(GroupRequest::ConsumerHeartbeat(request));
+    }
+
+    fn ask_as(&mut self, group: &str, client_id: &str) {
+        let (topics, client) = (Some(vec![("t".to_owned(), vec![0, 1])]), Some(client_key(client_id, "")));
+        self.send(GroupRequest::Fetch(OffsetFetch { group_id: group.into(), member_epoch: -1, topics, client, ..Default::default() }));
+    }
+
+    /// The partitions whose places a switch would ask the leaders for.
+    fn places_at_a_switch(&mut self, group: &str) -> Vec<(i32, Interruption)> {
+        let (mut image, closure) =
+            (self.image(), Closure { run: 1, purpose: Purpose::Handover, source: String::new(), note: String::new() });
+        replay_batch(&mut image, &mut Default::default(), &[MetadataRecord::Import(ImportRecord::Close(ID, closure))]);
+        let asked =
+            OffsetFetch { group_id: group.into(), member_epoch: -1, locked: Some(Cluster::new(image.into())), ..Default::default() };
+        let Some(GroupResponse::Fetch(answer)) = self.send(GroupRequest::Fetch(asked)) else { panic!("no answer") };
+        let all = answer.topics.into_iter().flat_map(|(_, offsets)| offsets);
+        all.filter_map(|one| if let Some(Implied::Running(note)) = one.implied { Some((one.partition, note)) } else { None }).collect()
     }
 
     fn rest(&mut self, days: i64) {
@@ -204,4 +246,23 @@ fn near_the_limit_the_oldest_idle_groups_go_and_no_others() {
         ["oldest", "idle", "new-1"].map(|group| world.offsets(group)[0])
     };
     assert_eq!([after(6), after(1), after(1), after(5)], [[4, 4, 1], [-1, 4, 1], [-1, -1, 1], [-1, -1, 1]]);
+}
+
+#[test]
+fn a_switch_asks_for_the_first_question_of_each_owner_and_knows_none_from_before_a_failover() {
+    let mut world = World::new(GroupConfig::default(), 2);
+    world.commit("g", 0, 5);
+    world.join("g");
+    world.ask_as("g", "admin");
+    assert_eq!(world.places_at_a_switch("g"), []);
+    for wall_ms in [7, 9] {
+        world.now.wall_ms = wall_ms;
+        world.ask_as("g", "c");
+    }
+    assert_eq!(world.places_at_a_switch("g"), [(1, Interruption { since_ms: 7, client: client_key("c", "") })]);
+    assert_eq!(world.offsets("g"), [5, -1]);
+    world.fail_over(2);
+    assert_eq!(world.places_at_a_switch("g"), [(1, Interruption::UNKNOWN)]);
+    world.ask_as("g", "c");
+    assert_eq!(world.places_at_a_switch("g"), [(1, Interruption::UNKNOWN)]);
 }

@@ -327,6 +327,7 @@ impl Runner {
                 .then(|| (producer(words), Permit { moment: Moment::default(), leader_epoch: LeaderEpoch::ZERO })),
             topics,
             is_import: false,
+            settles_places: false,
         };
         self.request(label, GroupRequest::Commit(request));
     }

@@ -1,20 +1,18 @@
-//! Finds offsets of logs for the group coordinator, which knows none: where a group starts an added partition or goes on after an undelete,
-//! and which offsets of idle groups have lost their records.
+//! Finds offsets of logs for the group coordinator, which knows none: where a group starts an added partition or goes on after an undelete
+//! or a switch, and which offsets of idle groups have lost their records.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use coreline_wire::TopicPartition;
 use coreline_wire::ids::Offset;
-use coreline_wire::{TopicId, TopicPartition};
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 
 use crate::coordinator::GroupCoordinator;
 use crate::coordinator::group::GroupEvent;
-use crate::coordinator::messages::{FetchAnswer, FetchedOffset, Implied, Resumption};
+use crate::coordinator::group::record::Interruption;
+use crate::coordinator::messages::{FetchAnswer, FetchedOffset, Implied, OffsetCommit, PartitionCommit, TopicCommit};
 use crate::runtime::clock;
 use crate::runtime::yield_budget::Pace;
 use crate::shard::Shard;
@@ -28,53 +26,54 @@ const STARTS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Finds the offsets that stand for a place. Even a first record needs that, because a client takes offset 0 for out of range once it is
 /// deleted. Without an answer they stay 0, which skips nothing: one partition without a leader must not keep the group from the others.
-pub async fn fill_in(shard: &Rc<Shard>, answer: &mut FetchAnswer) {
+pub async fn fill_in(shard: &Rc<Shard>, group: &str, answer: &mut FetchAnswer) {
     let (image, deadline, mut open) = (shard.image(), time::now() + STARTS_WITHIN, Vec::new());
     for (name, offsets) in &mut answer.topics {
         let Some(topic) = image.topic_id(name) else { continue };
-        let resumed =
-            |offset: &FetchedOffset| if let Implied::Resumed(place) = offset.implied.as_ref()? { Some(Arc::clone(place)) } else { None };
-        let was_behind = match offsets.iter().find_map(resumed) {
-            Some(place) => Box::pin(was_behind(shard, topic, &place, deadline)).await,
-            None => false,
-        };
         let implied = offsets.iter_mut().filter(|offset| offset.implied.is_some());
-        let since_ms = |offset: &FetchedOffset| resumed(offset).filter(|_| !was_behind).map(|place| place.since_ms);
-        open.extend(implied.map(|offset| (TopicPartition { topic, partition: offset.partition }, since_ms(offset), offset)));
+        open.extend(implied.map(|offset| (TopicPartition { topic, partition: offset.partition }, offset)));
     }
-    let find = async |(id, since_ms, fetched): (TopicPartition, Option<i64>, &mut FetchedOffset)| {
-        let found = match since_ms {
-            Some(since_ms) => before(shard, id, since_ms, deadline).await.map(|earlier| earlier.end),
-            None => log_range(shard, id, deadline).await.map(|log| log.start),
-        };
-        fetched.offset = found.unwrap_or(fetched.offset);
-    };
-    if !open.is_empty() {
-        Box::pin(stream::iter(open).for_each_concurrent(CALLS_AT_ONCE, find)).await;
+    if open.is_empty() {
+        return;
     }
-}
-
-/// Whether a group was reading records from before its time when the topic was deleted. A leader that does not answer cannot deny it.
-async fn was_behind(shard: &Rc<Shard>, topic: TopicId, place: &Resumption, deadline: Instant) -> bool {
-    let shows_it = async |&(partition, from): &(i32, Offset)| {
-        let earlier = before(shard, TopicPartition { topic, partition }, place.since_ms, deadline).await;
-        earlier.is_none_or(|earlier| earlier.start < from && from <= earlier.end)
-    };
-    join_all(place.backlogs.iter().map(shows_it)).await.contains(&true)
-}
-
-/// The offsets of a partition before its first record since a time, and before its return. Its log may still be opening.
-async fn before(shard: &Rc<Shard>, id: TopicPartition, since_ms: i64, deadline: Instant) -> Option<Range<Offset>> {
-    let asking = async {
-        let mut backoff = Backoff::default();
-        loop {
-            if let Ok(Done::Bounds(start, end)) = calls::call(shard, id, Errand::Before(since_ms)).await {
-                return start..end;
+    let find = async |(id, fetched): (TopicPartition, &mut FetchedOffset)| {
+        let told = match fetched.implied {
+            Some(Implied::Interrupted(note) | Implied::Running(note)) => {
+                clock::within(deadline.saturating_duration_since(time::now()), told(shard, id, note)).await
             }
-            backoff.wait().await;
-        }
+            _ => None,
+        };
+        fetched.offset = match told {
+            Some(offset) => offset,
+            // A leader of release 0.3.0 answers only this.
+            None => log_range(shard, id, deadline + STARTS_WITHIN / 4).await.map_or(fetched.offset, |log| log.start),
+        };
+        told.filter(|_| matches!(fetched.implied, Some(Implied::Interrupted(_)))).map(|offset| (id, offset))
     };
-    clock::within(deadline.saturating_duration_since(time::now()), asking).await
+    let found: Vec<_> = Box::pin(stream::iter(open).map(find).buffer_unordered(CALLS_AT_ONCE).collect()).await;
+    let commit = |(id, offset): (TopicPartition, Offset)| {
+        let partitions = vec![PartitionCommit { partition: id.partition, offset, ..PartitionCommit::default() }];
+        Some(TopicCommit { name: image.topic_name(id.topic)?.to_string(), id: id.topic, partitions })
+    };
+    let topics = Vec::from_iter(found.into_iter().flatten().filter_map(commit));
+    if !topics.is_empty() {
+        // If this fails, the next request asks the leaders again.
+        let found = OffsetCommit { group_id: group.to_owned(), topics, settles_places: true, ..OffsetCommit::default() };
+        Box::pin(shard.groups.commit(found)).await;
+    }
+}
+
+/// Where a member was told to begin, or the first record if the leader cannot tell. The log may still be opening.
+async fn told(shard: &Rc<Shard>, id: TopicPartition, Interruption { since_ms, client }: Interruption) -> Offset {
+    let mut backoff = Backoff::default();
+    loop {
+        // The clocks of two nodes need not agree.
+        let within_ms = time::latest_ms().saturating_sub(since_ms);
+        if let Ok(Done::Bounds(place, _)) = calls::call(shard, id, Errand::Told { client, within_ms }).await {
+            return place;
+        }
+        backoff.wait().await;
+    }
 }
 
 /// On the metadata shard: tells the coordinator where all logs start, for as long as it keeps idle offsets. Runs until it is cancelled.

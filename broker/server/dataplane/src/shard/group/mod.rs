@@ -2,6 +2,7 @@
 
 pub mod fence;
 pub mod log_starts;
+pub mod told;
 
 use std::cell::OnceCell;
 use std::rc::{Rc, Weak};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coreline_wire::TopicPartition;
 use coreline_wire::error_code::ErrorCode;
-use coreline_wire::ids::{BrokerId, LeaderEpoch, Offset};
+use coreline_wire::ids::{BrokerId, Offset};
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -15,12 +15,12 @@ use crate::coordinator::share::record::{Key, Value};
 use crate::coordinator::share::state::{Response, Step};
 use crate::metadata::feature;
 use crate::metadata::image::SHARE_STATE_TOPIC;
-use crate::partition::messages::{Acks, Appender, EpochQuery, OffsetQuery, PartitionReply, PartitionRequest, ProducePart};
+use crate::partition::messages::{Acks, Appender, PartitionReply, PartitionRequest, ProducePart};
 use crate::runtime::clock;
 use crate::shard::{Shard, ShardReply};
 use crate::spare::List;
 use crate::stage::StageStamps;
-use crate::time::monotonic_us;
+use crate::time::{monotonic_ms, monotonic_us};
 
 /// The time in which a leader answers any call.
 pub const ANSWERED_WITHIN: Duration = Duration::from_secs(6);
@@ -40,14 +40,17 @@ pub(in crate::shard) enum Errand {
     Bounds,
     /// A batch of dead letters.
     Append(Vec<u8>),
-    /// For consumer groups: the bounds of what lies before the first record since this time, and before the topic's return.
-    Before(i64),
+    /// For consumer groups: the bounds of the records from where a client was told to begin, so many milliseconds ago or later.
+    Told {
+        client: u64,
+        within_ms: i64,
+    },
 }
 
 impl Call {
     /// Whether a node of release 0.3.0 can read it.
     pub fn suits_older_nodes(&self) -> bool {
-        !matches!(self.errand, Errand::Before(_))
+        !matches!(self.errand, Errand::Told { .. })
     }
 }
 
@@ -120,30 +123,12 @@ pub async fn carry_out(shard: &Rc<Shard>, call: Call) -> Reply {
         Errand::State(key, step) => shard.share.driver.call((key, step)).await.map(Done::State),
         Errand::Bounds => shard.partitions.led(partition)?.bounds(false).map(|bounds| Done::Bounds(bounds.start, bounds.end)),
         Errand::Append(batch) => Box::pin(append(shard, ProducePart { partition, records: batch.into() })).await,
-        Errand::Before(since_ms) => Box::pin(before(shard, partition, since_ms)).await,
+        Errand::Told { client, within_ms } => {
+            let log = shard.partitions.led(partition)?.bounds(false)?;
+            let told = shard.lifecycle.told.lowest(partition, client, monotonic_ms().saturating_sub(within_ms));
+            Ok(Done::Bounds(told.filter(|offset| (log.start..=log.end).contains(offset)).unwrap_or(log.start), log.end))
+        }
     }
-}
-
-/// The leader epoch rises at a return, so the end of the one before it is the end at the deletion.
-async fn before(shard: &Shard, partition: TopicPartition, since_ms: i64) -> Reply {
-    let serve = async |request| Rc::clone(&shard.partitions).serve(request).await;
-    let (bounds, current_leader_epoch) = (shard.partitions.led(partition)?.bounds(false)?, LeaderEpoch::NONE);
-    let query = OffsetQuery { partition, timestamp: since_ms.max(0), current_leader_epoch, committed_only: false };
-    let mut ends = match serve(PartitionRequest::ListOffsets(List::of(query))).await {
-        ShardReply::Partition(PartitionReply::Offsets(found)) => Vec::from_iter(found.iter().map(|found| (found.error, found.offset))),
-        _ => return Err(ErrorCode::UnknownServerError),
-    };
-    if let Some((returned, _)) = shard.image().past(partition.topic).and_then(|past| past.returned) {
-        let query = EpochQuery { partition, leader_epoch: LeaderEpoch::new(returned.get() - 1), current_leader_epoch };
-        let ShardReply::Partition(PartitionReply::Epochs(found)) = serve(PartitionRequest::EpochEnd(List::of(query))).await else {
-            return Err(ErrorCode::UnknownServerError);
-        };
-        ends.extend(found.iter().map(|found| (found.error, found.end_offset.max(bounds.start))));
-    }
-    if let Some((error, _)) = ends.iter().find(|(error, _)| !error.is_ok()) {
-        return Err(*error);
-    }
-    Ok(Done::Bounds(bounds.start, ends.iter().map(|(_, end)| *end).filter(|end| *end >= Offset::ZERO).min().unwrap_or(bounds.end)))
 }
 
 async fn append(shard: &Shard, part: ProducePart) -> Reply {
