@@ -33,7 +33,7 @@ fn main() -> ExitCode {
     };
     let config = match command {
         Command::Serve(_) if !dev::end_with_keeper() => return ExitCode::FAILURE,
-        Command::Serve(config) => *config,
+        Command::Serve(config) => Arc::new(*config),
         Command::Dev(command) => return exit(dev::run(&command)),
         Command::Log(command) => return exit(coreline_cli::exit_code(coreline_offline::run(&command, &StoppedNode))),
         Command::Bundle(wanted) => return report(bundle::write(&wanted)),
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     }
     let fail = |sentence: &str, is_for_good: bool| {
         logging::finish();
-        eprintln!("coreline: {}", sandbox::explain(sentence));
+        eprintln!("coreline: {}", sandbox::explain(&config.without_supplied(sentence)));
         ExitCode::from(if is_for_good { EXIT_USAGE as u8 } else { 1 })
     };
     if let Err(sentence) = preflight::kept_paths::check_settings(&config) {
@@ -65,7 +65,6 @@ fn main() -> ExitCode {
     if config.tail_huge_pages && !config.runtime_huge_pages {
         preflight::allow_huge_pages_for_records();
     }
-    let config = Arc::new(config);
     let ended = shards::run(Arc::clone(&config), cli::read_again);
     audit::finish();
     logging::finish();

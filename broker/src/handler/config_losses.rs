@@ -1,4 +1,7 @@
 //! Finds the records that changes of settings would delete, and refuses for a protected topic whatever lets records go sooner.
+//!
+//! The controller has the last word on a protection (`controller/src/config.rs`). The refusal here counts the records, and also knows those
+//! that came late.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -10,7 +13,8 @@ use coreline_dataplane::shard::topic::{deletion, losses};
 use coreline_dataplane::shard::{Shard, catch_up};
 use coreline_metadata::config::Config;
 use coreline_metadata::config::alter::AlterError;
-use coreline_metadata::config::shortening::{Shortening, how_to_unprotect, is_protected};
+use coreline_metadata::config::shortening::{Shortening, advice, is_guarded};
+use coreline_metadata::deleted::former_name;
 use coreline_metadata::image::is_coordinator_topic;
 use coreline_metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use coreline_wire::TopicId;
@@ -41,10 +45,17 @@ pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [
             catch_up::for_request(shard).await;
             caught_up = Some(shard.image());
         }
-        // Nothing is deleted while a topic is closed, and a migration must pass on what the source has done.
-        let is_guarded = |topic: &str| {
-            (is_protected(&before, topic) || caught_up.as_ref().is_some_and(|now| is_protected(now, topic))) && !first.is_closed(topic)
-        };
+        let is_guarded = |topic: &str| is_guarded(&before, topic) || caught_up.as_ref().is_some_and(|now| is_guarded(now, topic));
+        // The logs of a deleted topic are closed, so nobody can count.
+        for (id, shortening) in topics.extract_if(.., |(id, _)| first.deleted_topic(*id).is_some()) {
+            let Some(topic) = first.deleted_topic(id).filter(|_| counts_all && shortening.tightens_limits()) else { continue };
+            found.push(Loss {
+                topic: shown(former_name(&topic.name)),
+                unknown_partitions: topic.partitions.len() as u32,
+                cause: format!("{} if that deleted topic is brought back", shortening.cause()),
+                ..Loss::default()
+            });
+        }
         topics.retain(|(id, _)| counts_all || first.topic_name(*id).is_some_and(|name| is_guarded(name)));
         let counts = losses::of_topics(shard, &topics, within_ms).await;
         let (mut pace, mut refusal) = (Pace::new(), None);
@@ -91,12 +102,11 @@ pub(super) async fn check(shard: &Rc<Shard>, ctx: &RequestContext, plans: &mut [
 
 /// The error for the loss of a protected topic by a change of this resource.
 pub(crate) fn refusal_of(loss: &Loss, resource: &ConfigResource) -> AlterError {
-    let how = how_to_unprotect(loss.topic.as_deref().unwrap_or("TOPIC"));
-    let or = if resource.kind == ConfigResourceKind::Broker { ", or give it a value of its own" } else { "" };
-    AlterError::new(ErrorCode::PolicyViolation, format!("The change {loss}. That topic is protected: {how}{or}"))
+    let advice = advice(loss.topic.as_deref().unwrap_or("TOPIC"), resource.kind == ConfigResourceKind::Broker);
+    AlterError::new(ErrorCode::PolicyViolation, format!("The change {loss}. {advice}"))
 }
 
-/// The topics that keep less after a change of this resource.
+/// The topics that keep less after a change of this resource, also deleted ones that can be brought back.
 pub(crate) async fn shortened(
     config: &Config,
     (before, after): (&MetadataImage, &MetadataImage),
@@ -113,7 +123,7 @@ pub(crate) async fn shortened(
     for topic in topics {
         pace.step().await;
         let name = &*topic.name;
-        if !topic.is_deleted() && !is_coordinator_topic(name) {
+        if !is_coordinator_topic(name) {
             let shortening = *known.entry(before.topic_config(name)).or_insert_with(|| Shortening::of(config, before, after, name));
             found.extend(shortening.map(|shortening| (topic.id, shortening)));
         }

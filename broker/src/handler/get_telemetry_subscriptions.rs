@@ -51,6 +51,7 @@ pub(super) fn with_client<T>(
     let facts = ClientFacts {
         instance_id: coreline_dataplane::telemetry::id_text(id),
         client_id: ctx.client_id.as_deref().unwrap_or("").chars().take(128).collect(),
+        user: ctx.principal().name().chars().take(128).collect(),
         software_name: software.0,
         software_version: software.1,
         address: ctx.peer.ip().to_canonical().to_string(),

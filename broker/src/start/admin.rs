@@ -178,8 +178,7 @@ async fn metrics(shard: &Rc<Shard>, scope: Scope, reader: &Reader) -> String {
         text.extend(copies.causes.iter().map(|cause| format!("{}{{cause=\"{}\"}} 1\n", stuck.name, cause.label())));
     }
     if scope != Scope::Brief && has_names {
-        text.extend(clients::metrics(shard, reader).await);
-        coreline_dataplane::telemetry::render::append(&mut text, &shard.telemetry, coreline_dataplane::time::monotonic_us() / 1000, &sees);
+        clients::append(&mut text, shard, reader).await;
     }
     text
 }

@@ -111,8 +111,9 @@ pub(crate) fn parse_from(args: impl IntoIterator<Item = impl Into<OsString>>) ->
                 _ => [trial::of_files(&config), trial::of_host(&config)].concat(),
             };
             if !no_check && let Ok(certificates) = coreline_dataplane::tls::Certificates::load(&config) {
-                certificates.missing_names(&config).iter().for_each(|warning| eprintln!("coreline: warning: {warning}"));
+                certificates.missing_names(&config).iter().for_each(|one| eprintln!("coreline: warning: {}", config.without_supplied(one)));
             }
+            let reasons = Vec::from_iter(reasons.iter().map(|reason| config.without_supplied(reason)));
             if reasons.is_empty() { Ok(Command::Print(printed)) } else { Err(CliError::NoStart { printed, reasons }) }
         }
     }

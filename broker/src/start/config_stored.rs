@@ -84,7 +84,7 @@ impl StoredSettings for MetadataLogs {
             if let Some(alteration) = alterations.first() {
                 effect = Effect::new(possible_losses(&config, image, alteration)?, Vec::new());
             }
-            Ok(alter_configs(image, &alterations, dry_run).records)
+            Ok(alter_configs(image, &config, &alterations, dry_run).records)
         });
         changed.map(|()| effect).map_err(|fatal| Failure::Failed(format!("cannot change settings of {resource}: {}", fatal.sentence)))
     }
@@ -104,7 +104,7 @@ fn possible_losses(config: &Config, image: &MetadataImage, alteration: &ConfigAl
     }
     let of_topic = |(topic, shortening): (&Arc<TopicImage>, Shortening)| {
         let unknown_partitions = topic.partitions.len() as u32;
-        let (name, is_only_sooner) = (Some(topic.name.to_string()), !shortening.tightens_limits());
+        let (name, is_only_sooner) = (Some(coreline_metadata::deleted::former_name(&topic.name).to_owned()), !shortening.tightens_limits());
         let loss = Loss { topic: name, unknown_partitions, cause: shortening.cause(), is_only_sooner, ..Loss::default() };
         if is_protected(image, &topic.name) { Err(Fatal::new(refusal_of(&loss, &alteration.resource).message)) } else { Ok(loss) }
     };

@@ -69,7 +69,7 @@ fn a_disk_that_is_found_after_a_recovery_gives_its_records_back() {
     crate::catch_up::catch_up(&cluster);
     steps("records-that-return-too-late", 1).on(&cluster.data_dir(0)).run(&cluster);
     assert_eq!(run(&cluster, "consume t -e"), "");
-    ["topic delete old", "topic undelete old --as t --replace"].into_iter().for_each(|line| drop(run(&cluster, line)));
+    ["topic delete old", "topic undelete old --as t --replace --execute"].into_iter().for_each(|line| drop(run(&cluster, line)));
     crate::catch_up::catch_up(&cluster);
     assert_eq!(keys(&cluster), Vec::from_iter(0..300));
     fs::remove_dir_all(cluster.data_dir(0).join("lost/tails")).unwrap();

@@ -5,10 +5,10 @@ use coreline_testkit::client::{Client, text};
 use coreline_testkit::frames::http;
 use coreline_testkit::nodes::Cluster;
 use coreline_testkit::transactor::Transactor;
-use coreline_testkit::waiting::wait_until;
 use futures_lite::future::block_on;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetFetchRequest};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ListOffsetsRequest, OffsetFetchRequest};
 use serde_json::Value;
 
 use crate::CORELINE;
@@ -78,7 +78,10 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
     commit(&cluster, "t", 40);
     let (id, before) = (id_of(&cluster, "t"), records(&cluster, "t"));
     refused(&cluster, "topic delete t", "--unset delete.protection.enable");
+    refused(&cluster, "topic delete t --dry-run", "--unset delete.protection.enable");
     run(&cluster, "topic alter t --unset delete.protection.enable");
+    assert_eq!(run(&cluster, "config get topic t delete.protection.enable"), "false\n");
+    assert!(run(&cluster, "topic delete t --purge --dry-run").contains("would be purged"));
     run(&cluster, "config set broker all delete.topic.enable=false");
     refused(&cluster, "topic delete t", "delete.topic.enable=false");
     run(&cluster, "config unset broker all delete.topic.enable");
@@ -88,6 +91,8 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
     refused(&cluster, "topic delete t", "does not exist");
     assert_eq!(json(&cluster, "topic list"), [] as [Value; 0]);
     assert!(run(&cluster, "cluster health").contains("1 deleted topic"));
+    assert!(run(&cluster, "topic delete t --purge --dry-run").contains("would be purged"));
+    refused(&cluster, "config set broker all log.retention.bytes=1", "records of topic 't', by retention.bytes=1 if that deleted topic");
     cluster.kill(&[0]);
     cluster.spawn(0);
     cluster.wait_until_whole();
@@ -105,7 +110,8 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
     assert_eq!(records(&cluster, "old"), before);
     wait_for_offsets(&mut cluster, "old=40 t=3");
     run(&cluster, "topic delete old");
-    run(&cluster, "topic undelete old --as t --replace");
+    refused(&cluster, "topic undelete old --as t --replace", "the present topic has records; add --execute");
+    run(&cluster, "topic undelete old --as t --replace --execute");
     assert_eq!((id_of(&cluster, "t"), records(&cluster, "t")), (id.clone(), before));
     assert!(run(&cluster, "topic describe t").contains("123456789"));
     wait_for_offsets(&mut cluster, "t=40");
@@ -125,37 +131,62 @@ fn a_single_node_brings_a_topic_back_and_names_each_wrong_turn() {
 fn a_running_group_goes_on_where_it_was_also_where_it_has_committed_nothing() {
     let mut cluster = alone();
     run(&cluster, KEEP);
-    run(&cluster, "topic create t -p 3");
-    let write =
-        |cluster: &Cluster, partition: i32, when: &str| run(cluster, &format!("produce t -p {partition} -v a -v b --timestamp {when}"));
-    (0..3).for_each(|partition| drop(write(&cluster, partition, "-1h")));
+    const LATEST: i64 = -1;
+    const EARLIEST: i64 = -2;
     let (mut client, address) = (Client::new(&cluster.sockets), cluster.address(0));
-    for (group, offset) in [("level", 2), ("behind", 1), ("stopped", 2)] {
-        run(&cluster, &format!("group reset {group} --topic t:0 --to {offset} --execute"));
-        let committed_ms = coreline_cli::now_ms();
-        wait_until("a later millisecond", || coreline_cli::now_ms() > committed_ms);
-        let join = ConsumerGroupHeartbeatRequest::default().with_group_id(text(group).into()).with_member_id(text("m"));
-        let join = join.with_subscribed_topic_names(Some(vec![text("t").into()])).with_topic_partitions(Some(Vec::new()));
-        if group != "stopped" {
-            assert_eq!(block_on(client.call(&address, 1, &join.with_rebalance_timeout_ms(300_000), PATIENCE)).unwrap().error_code, 0);
-        }
-    }
-    let mut offsets = |group: &str| {
-        let topic = OffsetFetchRequestTopic::default().with_name(text("t").into()).with_partition_indexes(vec![1, 2]);
+    let write = |cluster: &Cluster, topic: &str, when: &str| {
+        (0..2).for_each(|partition| drop(run(cluster, &format!("produce {topic} -p {partition} -v a -v b --timestamp {when}"))));
+    };
+    let offsets = |client: &mut Client, group: &str, topic: &str| {
+        let topic = OffsetFetchRequestTopic::default().with_name(text(topic).into()).with_partition_indexes(vec![0, 1]);
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![topic]));
         let answer = block_on(client.call(&address, 5, &request, PATIENCE)).unwrap();
         Vec::from_iter(answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.committed_offset))
     };
-    assert_eq!(offsets("level"), [-1, -1]);
-    // The group has not read the first two, and the others come after the return, whatever their timestamps say.
-    write(&cluster, 2, "now");
-    run(&cluster, "topic delete t");
-    run(&cluster, "topic undelete t");
-    write(&cluster, 1, "-2h");
-    cluster.wait_for("its places", |_| {
-        Some(offsets("level")).filter(|found| *found != [2, 2]).map_or(Ok(()), |found| Err(format!("{found:?}")))
-    });
-    assert_eq!([offsets("behind"), offsets("stopped")], [[0, 0], [-1, -1]]);
+    run(&cluster, "topic create own shared -p 2");
+    ["own", "shared"].into_iter().for_each(|topic| write(&cluster, topic, "now"));
+    run(&cluster, "group reset partly --topic own:0 --to 1 --execute");
+    run(&cluster, "group reset stopped --topic own:0 --to 1 --execute");
+    // All have one client id. A group has its topic, where it begins once it has its partitions, and its places after the return.
+    let groups = [
+        ("latest", "own", Some(LATEST), [2, 2]),
+        ("partly", "own", Some(LATEST), [1, 2]),
+        ("slow", "own", None, [-1, -1]),
+        ("earliest", "shared", Some(EARLIEST), [0, 0]),
+        ("beside", "shared", Some(LATEST), [0, 0]),
+    ];
+    for (group, topic, begins, _) in groups {
+        let join = ConsumerGroupHeartbeatRequest::default().with_group_id(text(group).into()).with_member_id(text("m"));
+        let join = join.with_subscribed_topic_names(Some(vec![text(topic).into()])).with_topic_partitions(Some(Vec::new()));
+        assert_eq!(block_on(client.call(&address, 1, &join.with_rebalance_timeout_ms(300_000), PATIENCE)).unwrap().error_code, 0);
+        let Some(timestamp) = begins else { continue };
+        assert_eq!(offsets(&mut client, group, topic)[1], -1);
+        let partition = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
+        let asked = ListOffsetsTopic::default().with_name(text(topic).into()).with_partitions(vec![partition(0), partition(1)]);
+        block_on(client.call(&address, 2, &ListOffsetsRequest::default().with_topics(vec![asked]), PATIENCE)).unwrap();
+    }
+    // Nobody has read these, whatever their timestamps say.
+    write(&cluster, "own", "-2h");
+    run(&cluster, "topic delete own shared");
+    run(&cluster, "topic undelete own shared");
+    write(&cluster, "own", "-2h");
+    // The lower answer counts only for a group that has asked within seconds of it.
+    let is_right = |group, found: &[i64], wanted| found == wanted || group == "beside" && found == [2, 2];
+    for round in 0..2 {
+        for (group, topic, _, wanted) in groups.into_iter().chain([("stopped", "own", None, [1, -1])]) {
+            cluster.wait_for(group, |_| {
+                let found = offsets(&mut client, group, topic);
+                if is_right(group, &found, wanted) { Ok(()) } else { Err(format!("{found:?} in round {round}")) }
+            });
+        }
+        if round == 0 {
+            // The places are stored, so the leader may forget its answers.
+            cluster.stop(0);
+            cluster.spawn(0);
+            cluster.wait_until_whole();
+            client = Client::new(&cluster.sockets);
+        }
+    }
 }
 
 #[test]
@@ -341,12 +372,12 @@ fn a_name_passes_only_without_consumers_and_its_producers_go_on() {
         command.args(["consume", "t", "-o", "start", "-b", &cluster.address(0)]).args(options).stdout(std::process::Stdio::piped());
         let mut consumer = command.spawn().unwrap();
         std::io::Read::read_exact(consumer.stdout.as_mut().unwrap(), &mut [0; 3]).unwrap();
-        let said = attempt(&cluster, "topic undelete t --replace");
+        let said = attempt(&cluster, "topic undelete t --replace --execute");
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(consumer.id() as i32), nix::sys::signal::SIGINT).unwrap();
         consumer.wait().unwrap();
         assert!(said.as_ref().is_err_and(|said| said.contains(named)), "{said:?}");
     }
-    cluster.wait_for("the end of the consumers", |cluster| attempt(cluster, &format!("topic undelete t --id {id} --replace")));
+    cluster.wait_for("the end of the consumers", |cluster| attempt(cluster, &format!("topic undelete t --id {id} --replace --execute")));
     send("back");
     cluster.wait_for("both records", |cluster| {
         attempt(cluster, "consume t -e").and_then(|read| if read == "old\nback\n" { Ok(()) } else { Err(read) })

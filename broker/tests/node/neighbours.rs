@@ -225,7 +225,7 @@ fn a_topic_that_takes_over_a_name_lets_no_batch_overtake_one_that_the_other_topi
     // The first partition knows the producer, and the second one has only a record of another.
     assert_eq!(send(0, idempotent(0)), ErrorCode::None);
     assert_eq!(produce(&mut broker.connect(), &one_record("t", 1)), ErrorCode::None);
-    for line in ["topic delete t", "topic create t -p 2", "topic undelete t --replace"] {
+    for line in ["topic delete t", "topic create t -p 2", "topic undelete t --replace --execute"] {
         run(&broker, line);
     }
     for partition in [0, 1] {

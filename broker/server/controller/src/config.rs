@@ -3,9 +3,12 @@
 //! In a cluster, a change of what a topic promises takes effect on its partitions in the same entry: an ELR that a lower min ISR would let
 //! fall behind is dropped, and a weaker durability class is remembered for the nodes that ran under it.
 
+use std::collections::BTreeSet;
+
 use coreline_metadata::config::authorization::{INHERITED_KEY, MODE_KEY};
 use coreline_metadata::config::promise::{CLUSTER_WIDE_KEYS, Promise};
-use coreline_metadata::config::{agreement, balance, keeping};
+use coreline_metadata::config::shortening::{PROTECTION_KEY, Shortening, advice, is_guarded};
+use coreline_metadata::config::{Config, agreement, balance, keeping};
 use coreline_metadata::disks::{DAMAGED_KEY, FULL_KEY, Hindrance, SLOW_KEY};
 use coreline_metadata::moved_shards::MOVED_SHARDS_KEY;
 use coreline_metadata::node::{DECOMMISSION_KEY, DRAINED_KEY, FormerDurability, VOTERS_KEY};
@@ -47,27 +50,31 @@ const REPORTED_KEYS: [&str; 15] = [
     Hindrance::Offline.key(),
 ];
 
-/// Returns one result per resource. A refused resource does not affect the others.
-pub fn alter_configs(image: &MetadataImage, resources: &[ConfigAlteration], validate_only: bool) -> Decision<Vec<Result<(), ApiError>>> {
-    let (mut records, mut after, mut delta) = (Vec::new(), image.is_cluster().then(|| image.clone()), MetadataDelta::default());
+/// Returns one result per resource. A refused resource does not affect the others. `config` is that of this node.
+pub fn alter_configs(
+    image: &MetadataImage,
+    config: &Config,
+    resources: &[ConfigAlteration],
+    validate_only: bool,
+) -> Decision<Vec<Result<(), ApiError>>> {
+    let (mut records, mut after, mut delta) = (Vec::new(), image.clone(), MetadataDelta::default());
     let one = |alteration: &ConfigAlteration| {
-        let (now, start) = (after.as_ref().unwrap_or(image), records.len());
-        check_node(now, alteration)?;
+        let mut own = Vec::new();
+        check_node(&after, alteration)?;
         super::security_acls::check_mode(alteration)?;
-        super::tiers::check_alteration(now, alteration)?;
-        alter_resource(now, alteration, &mut records)?;
-        let checked = super::racks::check_alteration(now, &alteration.resource, &records[start..]);
-        checked.inspect_err(|_| records.truncate(start))?;
-        if let Some(after) = &mut after {
-            replay_batch(after, &mut delta, &records[start..]);
-        }
+        super::tiers::check_alteration(&after, alteration)?;
+        alter_resource(&after, alteration, &mut own)?;
+        super::racks::check_alteration(&after, &alteration.resource, &own)?;
+        check_protection(&after, config, &alteration.resource, &own)?;
+        replay_batch(&mut after, &mut delta, &own);
+        records.extend(own);
         Ok(())
     };
     let answer = resources.iter().map(one).collect();
     if validate_only {
         records.clear();
-    } else if let Some(after) = &after {
-        records.extend(follow_promises(image, after, &delta));
+    } else if image.is_cluster() {
+        records.extend(follow_promises(image, &after, &delta));
     }
     Decision { records, answer }
 }
@@ -79,6 +86,35 @@ pub fn image_after(image: &MetadataImage, alteration: &ConfigAlteration) -> Meta
         replay_batch(&mut after, &mut MetadataDelta::default(), &records);
     }
     after
+}
+
+/// Refuses what lets records of a protected topic go sooner. Only the controller sees all changes in their order, and two that are
+/// harmless alone may delete together. The handler adds what only the logs can tell.
+fn check_protection(image: &MetadataImage, config: &Config, resource: &ConfigResource, records: &[MetadataRecord]) -> Result<(), ApiError> {
+    let mut topics = match resource.kind {
+        ConfigResourceKind::Topic => vec![resource],
+        ConfigResourceKind::Broker => image.configs().map(|(of, _)| of).filter(|of| of.kind == ConfigResourceKind::Topic).collect(),
+        ConfigResourceKind::Group | ConfigResourceKind::ClientMetrics => Vec::new(),
+    };
+    topics.retain(|topic| is_guarded(image, &topic.name));
+    if topics.is_empty() || records.is_empty() {
+        return Ok(());
+    }
+    topics.sort_unstable_by_key(|topic| &topic.name);
+    let (mut after, mut seen) = (image.clone(), BTreeSet::new());
+    replay_batch(&mut after, &mut MetadataDelta::default(), records);
+    // Many topics have the same settings, and working them out takes long.
+    let mut distinct = topics.iter().map(|topic| &*topic.name).filter(|name| seen.insert(image.topic_config(name)));
+    let Some(shortening) = distinct.find_map(|name| Shortening::of(config, image, &after, name).filter(Shortening::concerns_all)) else {
+        return Ok(());
+    };
+    // Who may change the brokers' settings need not see every topic.
+    let is_of_brokers = resource.kind == ConfigResourceKind::Broker;
+    let (topic, name) =
+        if is_of_brokers { ("a topic".to_owned(), "TOPIC") } else { (format!("topic '{}'", resource.name), &*resource.name) };
+    let (cause, advice) = (shortening.cause(), advice(name, is_of_brokers));
+    let why = format!("The change lets records of {topic} go that it would have kept, by {cause}. {advice}");
+    Err(ApiError::new(ErrorCode::PolicyViolation, why))
 }
 
 /// Checks the settings of a single node against the cluster.
@@ -180,8 +216,8 @@ fn alter_resource(image: &MetadataImage, alteration: &ConfigAlteration, records:
         });
     };
     if let Some(before) = before.filter(|_| alteration.replace_all) {
-        // A client that replaces all settings must not switch authorization off, or balancing on, by leaving it out.
-        let stays = |key: &str| [MODE_KEY, INHERITED_KEY, balance::MODE_KEY].contains(&key) || REPORTED_KEYS.contains(&key);
+        // A client that replaces all settings must not switch authorization or a protection off, or balancing on, by leaving it out.
+        let stays = |key: &str| [MODE_KEY, INHERITED_KEY, PROTECTION_KEY, balance::MODE_KEY].contains(&key) || REPORTED_KEYS.contains(&key);
         for key in before.keys().filter(|key| !stays(key) && !alteration.entries.iter().any(|(name, _)| **name == ***key)) {
             record(key, None);
         }
@@ -210,7 +246,11 @@ mod tests {
         let mut world = World::with_topics(&["t"]);
         let set = alteration(false, &[("retention.ms", Some("5")), ("cleanup.policy", Some("compact"))]);
         assert_eq!(world.alter(set.clone()), Ok(()));
-        assert_eq!(alter_configs(&world.image, &[set], false).records, vec![], "repeating the same values changes nothing");
+        assert_eq!(
+            alter_configs(&world.image, &Config::default(), &[set], false).records,
+            vec![],
+            "repeating the same values changes nothing"
+        );
         assert_eq!(world.alter(alteration(false, &[("retention.ms", None), ("segment.ms", None)])), Ok(()));
         assert_eq!(world.topic_config("t"), [("cleanup.policy".to_owned(), "compact".to_owned())]);
     }
@@ -230,7 +270,7 @@ mod tests {
         let mut world = World::with_topics(&["t"]);
         let unknown = ConfigAlteration { resource: ConfigResource::topic("u"), ..alteration(false, &[("a", Some("b"))]) };
         let known = alteration(false, &[("retention.ms", Some("5"))]);
-        let decision = alter_configs(&world.image, &[unknown, known], false);
+        let decision = alter_configs(&world.image, &Config::default(), &[unknown, known], false);
         assert_eq!(decision.answer[0].as_ref().map_err(|error| error.code), Err(ErrorCode::UnknownTopicOrPartition));
         assert_eq!((decision.answer[1].is_ok(), decision.records.len()), (true, 1));
         world.apply(&decision.records);
@@ -239,7 +279,61 @@ mod tests {
     #[test]
     fn validate_only_records_nothing() {
         let world = World::with_topics(&["t"]);
-        let decision = alter_configs(&world.image, &[alteration(false, &[("retention.ms", Some("5"))])], true);
+        let decision = alter_configs(&world.image, &Config::default(), &[alteration(false, &[("retention.ms", Some("5"))])], true);
         assert_eq!((decision.records, decision.answer), (vec![], vec![Ok(())]));
+    }
+
+    fn protected(nodes: i32) -> World {
+        let mut world = World::cluster(nodes);
+        world.create_with_assignment("t", vec![vec![1]]);
+        let all = Vec::from_iter(world.image.brokers().map(|node| node.id));
+        for id in all {
+            let file = Config::with(if id.get() == 2 { &["log.roll.hours=1000"][..] } else { &[] }).expect("valid");
+            let (epoch, report) = (world.epoch(id.get()), keeping::report(&file, &world.image).expect("it is due"));
+            world.submit(&crate::ControllerRequest::ReportDefaults { id, epoch, report });
+        }
+        assert_eq!(world.alter(alteration(false, &[(PROTECTION_KEY, Some("true"))])), Ok(()));
+        world
+    }
+
+    fn is_refused(world: &mut World, resource: ConfigResource, key: &str, value: Option<&str>) -> bool {
+        let entries = vec![(key.to_owned(), value.map(str::to_owned))];
+        let decision =
+            alter_configs(&world.image, &Config::default(), &[ConfigAlteration { resource, replace_all: false, entries }], false);
+        world.apply(&decision.records);
+        decision.answer[0].as_ref().is_err_and(|error| error.code == ErrorCode::PolicyViolation)
+    }
+
+    #[test]
+    fn a_protected_topic_refuses_the_last_of_changes_that_are_harmless_alone() {
+        let mut world = protected(3);
+        let mut lower = |id| is_refused(&mut world, ConfigResource::broker(BrokerId::new(id)), "log.retention.ms", Some("1000"));
+        assert_eq!([lower(2), lower(1), lower(3)], [false, false, true]);
+        assert!(!is_refused(&mut world, ConfigResource::topic("t"), "retention.ms", Some("-1")));
+        assert!(!is_refused(&mut world, ConfigResource::broker_default(), "log.retention.ms", Some("1000")));
+        assert!(is_refused(&mut world, ConfigResource::topic("t"), "retention.ms", None));
+    }
+
+    #[test]
+    fn a_protected_topic_refuses_what_is_sooner_on_any_node() {
+        let (days, on) = (Some("691200000"), |id| ConfigResource::broker(BrokerId::new(id)));
+        let mut world = protected(3);
+        assert!(is_refused(&mut world, ConfigResource::topic("t"), "segment.ms", days));
+        assert_eq!([2, 3].map(|id| is_refused(&mut world, on(id), "log.roll.ms", days)), [true, false]);
+        assert!(is_refused(&mut world, on(3), "log.roll.ms", None));
+        assert!(!is_refused(&mut protected(1), ConfigResource::topic("t"), "segment.ms", days));
+    }
+
+    #[test]
+    fn a_copy_follows_its_source_and_a_protection_outlasts_a_replacement_of_all_settings() {
+        use coreline_metadata::import::ImportRecord;
+        use coreline_wire::message::import::{Closure, Purpose};
+        let mut world = protected(1);
+        assert_eq!(world.alter(alteration(true, &[])), Ok(()));
+        assert!(is_refused(&mut world, ConfigResource::topic("t"), "retention.ms", Some("1")));
+        let closure = Closure { run: 1, purpose: Purpose::Handover, source: String::new(), note: String::new() };
+        world.apply(&[MetadataRecord::Import(ImportRecord::Close(world.first_of("t").topic, closure))]);
+        assert!(!is_refused(&mut world, ConfigResource::broker_default(), "log.retention.ms", Some("2")));
+        assert!(!is_refused(&mut world, ConfigResource::topic("t"), "retention.ms", Some("1")));
     }
 }

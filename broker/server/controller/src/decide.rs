@@ -11,7 +11,7 @@ use super::decision::{Decision, Env};
 use super::on_behalf;
 use super::{
     balance, broker, client_quota, config, deletion, disks, elect_leaders, features, handover, import, isr, liveness, maintain, node_files,
-    partitions, placement, producer_id, reassign, registration, repair, schemas, security, shard_moves, tiers, topic,
+    partitions, placement, producer_id, reassign, registration, repair, schemas, security, shard_moves, standby_gate, tiers, topic,
 };
 use crate::api::{ControllerRequest, ControllerResponse};
 
@@ -26,7 +26,8 @@ pub fn decide_witnessed<W: Witness>(image: &MetadataImage, request: &ControllerR
         ControllerRequest::OnBehalf { caller, request } => on_behalf::refusal::<W>(image, caller, request, env.limits),
         bare => on_behalf::refusal_without_caller(image, bare),
     };
-    match refusal {
+    let is_importer = matches!(request, ControllerRequest::OnBehalf { caller, .. } if caller.is_importer());
+    match refusal.or_else(|| standby_gate::check(image, request, is_importer || !standby_gate::is_at_controller(image)).err()) {
         Some(error) => Decision { records: Vec::new(), answer: ControllerResponse::Refused(error) },
         None => {
             let mut decision = node_files::with_files(image, with_chosen_id(decide_allowed(image, request, env), env));
@@ -58,7 +59,7 @@ fn decide_allowed(image: &MetadataImage, request: &ControllerRequest, env: &mut 
             placement::with_absent_eligible(image, created).map(ControllerResponse::CreatePartitions)
         }
         ControllerRequest::AlterConfigs { resources, validate_only } => {
-            config::alter_configs(image, resources, *validate_only).map(ControllerResponse::AlterConfigs)
+            config::alter_configs(image, env.configs.of_node(), resources, *validate_only).map(ControllerResponse::AlterConfigs)
         }
         ControllerRequest::AlterClientQuotas { entries, validate_only } => {
             client_quota::alter_client_quotas(image, entries, *validate_only).map(ControllerResponse::AlterClientQuotas)

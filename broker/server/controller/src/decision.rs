@@ -110,6 +110,8 @@ impl ControllerLimits {
 
 /// Validates topic configurations.
 pub trait ConfigValidator {
+    /// The configuration of this node.
+    fn of_node(&self) -> &coreline_metadata::config::Config;
     /// Checks one override of a topic. The error is the message for the client.
     fn validate_topic_config(&self, key: &str, value: &str) -> Result<(), String>;
     /// Checks that the overrides of a topic, each of them valid, do not conflict.

@@ -16,6 +16,10 @@ use super::decision::{ConfigValidator, ControllerLimits};
 pub struct RegisteredConfigs(pub Arc<Config>);
 
 impl ConfigValidator for RegisteredConfigs {
+    fn of_node(&self) -> &Config {
+        &self.0
+    }
+
     fn validate_topic_config(&self, key: &str, value: &str) -> Result<(), String> {
         alter::validate_topic_config(key, value)
     }

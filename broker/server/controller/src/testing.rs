@@ -26,6 +26,11 @@ impl Randomness for Seeded {
 pub struct FewConfigs;
 
 impl ConfigValidator for FewConfigs {
+    fn of_node(&self) -> &coreline_metadata::config::Config {
+        static BUILT_IN: std::sync::LazyLock<coreline_metadata::config::Config> = std::sync::LazyLock::new(Default::default);
+        &BUILT_IN
+    }
+
     fn validate_topic_config(&self, key: &str, value: &str) -> Result<(), String> {
         match key {
             "retention.ms" if value.parse::<i64>().is_ok() => Ok(()),

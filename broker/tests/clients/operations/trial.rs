@@ -235,7 +235,7 @@ impl Trial {
         }
         let (replaced, index) = (self.topic().0, self.below(self.deleted.len()));
         let id = std::mem::replace(&mut self.deleted[index], replaced);
-        self.beside_clients(&format!("topic undelete {TOPIC} --id={id} --replace"));
+        self.beside_clients(&format!("topic undelete {TOPIC} --id={id} --replace --execute"));
     }
 
     /// Runs a command. If that refuses, it has to name applications, which are stopped until it has run.

@@ -40,7 +40,7 @@ impl World {
         let partitions = self.topic(name).partitions.len();
         let site = self.site(name);
         // The connections of the model stay open, and remember no position.
-        let options = if has_successor { "--replace --ignore-consumers" } else { "" };
+        let options = if has_successor { "--replace --execute --ignore-consumers" } else { "" };
         site.ok(&format!("topic undelete {deleted_as} --id {id} --as {name} --no-acls {options}"));
         site.wait_for_partitions(name, partitions);
         site.ok(&format!("topic alter {name} --unset file.delete.delay.ms"));

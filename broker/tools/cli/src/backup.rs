@@ -138,7 +138,33 @@ fn restore(args: &Restore, remote: &Remote, out: &mut Out) -> Result<(), Failure
     if args.common.cancel {
         return args.common.print_cancelled(out, &backup::cancel_restore(&mut cluster, &place, &options)?);
     }
+    announce_purges(args, &mut cluster, &place)?;
     print_restored(out, &backup::restore(&mut cluster, &place, &options)?, args.common.dry_run)
+}
+
+/// A topic of another cluster that is restored under its name keeps its id, and so takes the place of a deleted one with that id.
+fn announce_purges(args: &Restore, cluster: &mut crate::client::Cluster, place: &Store) -> Result<(), Failure> {
+    let kept = if args.name.is_some() || args.only_rules { Vec::new() } else { coreline_reports::topic::kept(cluster)? };
+    if kept.is_empty() {
+        return Ok(());
+    }
+    let (own, mut saved) = (cluster.metadata(crate::client::metadata::Topics::None)?.cluster_id, Vec::new());
+    // The restore itself says what is wrong with the backups.
+    _ = backup::list(place, |all| {
+        let chosen = all.iter().filter(|one| args.backup.is_none_or(|number| number == one.backup)).max_by_key(|one| one.backup);
+        saved = chosen.filter(|one| own.as_ref() != Some(&one.cluster_id)).map(|one| one.topics.clone()).unwrap_or_default();
+        Ok(())
+    });
+    for topic in kept.iter().filter(|topic| saved.contains(&topic.name)) {
+        if args.choice.has(&topic.name)? {
+            let (name, id) = (crate::out::harmless(&topic.name), topic.id);
+            note!(
+                "this purges the deleted topic '{name}' ({id}) if an earlier restore has made it. `coreline topic undelete {name}` would bring it \
+                 back with its newer records, and --as restores beside it"
+            );
+        }
+    }
+    Ok(())
 }
 
 impl PlaceArgs {

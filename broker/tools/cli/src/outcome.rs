@@ -59,6 +59,9 @@ pub(crate) struct Deletion {
     pub(crate) unknown_partitions: u64,
     /// The topics that lose records, or are purged.
     pub(crate) topics: usize,
+    /// How long a topic that is deleted on the side can be brought back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kept_ms: Option<i64>,
 }
 
 impl std::fmt::Display for Difference {

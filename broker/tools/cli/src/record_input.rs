@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use coreline_schema::json::Raw;
 
 use coreline_reports::receipt::Writer;
+use coreline_text::dates::CalendarTime;
 
 use crate::client::produce::NewRecord;
 use crate::coding;
@@ -61,7 +62,10 @@ fn written_time(time: Raw<'_>, now_ms: i64) -> Result<Time, String> {
     let text = text.trim();
     let Some(number) = text.parse::<f64>().ok().filter(|number| number.is_finite()) else {
         let forms = "milliseconds or seconds since 1970, or a string such as \"2026-11-22T10:00:00Z\" or \"-2h\"";
-        let ms = if text == "now" { now_ms } else { parse_time(text, now_ms).map_err(|_| wrong(time, "\"timestamp\"", forms))? };
+        // A time in the right form can fail by its zone.
+        let cause =
+            |why| if CalendarTime::parse(text).is_some() { format!("\"timestamp\": {why}") } else { wrong(time, "\"timestamp\"", forms) };
+        let ms = if text == "now" { now_ms } else { parse_time(text, now_ms).map_err(cause)? };
         let note = zone_note(text).map(|_| "times without a zone are read as UTC; append a zone such as Z or +01:00");
         return Ok(Time { ms: Some(ms), note });
     };

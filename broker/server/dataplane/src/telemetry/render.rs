@@ -11,14 +11,21 @@ use super::store::TelemetryStore;
 use super::subscription::ClientFacts;
 use crate::metrics::registry::{CLIENT_METRIC, CLIENT_METRIC_CLIENTS, CLIENT_METRIC_LEFT_OUT, CLIENT_METRIC_PUSHES, CLIENT_METRIC_TOTAL};
 
-/// Appends both families, without the samples that name a topic or a group which the reader does not see.
-pub fn append(text: &mut String, store: &TelemetryStore, now_ms: u64, sees: &dyn Fn(ResourceType, &str) -> bool) {
+/// Appends both families, without the samples that name a topic or a group which the reader does not see, and without the
+/// clients that it is not shown.
+pub fn append(
+    text: &mut String,
+    store: &TelemetryStore,
+    now_ms: u64,
+    sees: &dyn Fn(ResourceType, &str) -> bool,
+    is_shown: &dyn Fn(&ClientFacts) -> bool,
+) {
     let (mut gauges, mut totals) = (String::new(), String::new());
     let (clients, pushes, left_out) = store.visit(now_ms, |facts, name, attributes, value, counted| {
         let hides = |(key, value): &(String, String)| {
             [ResourceType::Topic, ResourceType::Group].into_iter().any(|resource| key.contains(resource.word()) && !sees(resource, value))
         };
-        if attributes.iter().any(hides) {
+        if !is_shown(facts) || attributes.iter().any(hides) {
             return;
         }
         if counted {
@@ -94,7 +101,9 @@ mod tests {
         let (points, left_out) = read(&pushed).expect("valid");
         store.record(id, points, left_out);
         let mut text = String::new();
-        append(&mut text, &store, 1, &|_, _| true);
+        append(&mut text, &store, 1, &|_, _| true, &|_| false);
+        assert!(!text.contains("client_id"), "{text}");
+        append(&mut text, &store, 1, &|_, _| true, &|_| true);
         let labels = r#"client_id="a\"b\\\n",client_instance_id="i",software="java 4",attribute_node="1""#;
         assert!(text.contains(&format!("coreline_client_metric{{metric=\"org.x\",{labels}}} 0.5\n")), "{text}");
         assert!(text.contains(&format!("coreline_client_metric_total{{metric=\"org.y\",{labels}}} 3\n")), "{text}");

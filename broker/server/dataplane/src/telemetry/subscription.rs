@@ -24,6 +24,8 @@ pub struct ClientFacts {
     pub software_name: String,
     /// Version of its library.
     pub software_version: String,
+    /// Its user, which no subscription selects.
+    pub user: String,
     /// Its address.
     pub address: String,
     /// Its port.

@@ -54,7 +54,9 @@ pub fn topic(config: &Config, name: &str, overrides: &Overrides<'_>, filter: Fil
         resolved => resolved,
     };
     let described = keys.map(|key| DescribedConfig::new(resolve(key)));
-    described.filter(|config| config.source != ConfigSource::Default || !config.key.is_listed_only_when_set()).collect()
+    // Who names a setting gets its default too.
+    let is_named = filter.is_some_and(|names| !names.is_empty());
+    described.filter(|config| is_named || config.source != ConfigSource::Default || !config.key.is_listed_only_when_set()).collect()
 }
 
 /// Every setting of this broker.

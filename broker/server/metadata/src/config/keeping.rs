@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use coreline_wire::ids::BrokerId;
 
 use super::promise::CLUSTER_WIDE_KEYS;
-use super::topic::{ConfigSource, Resolved, Synonym};
+use super::topic::{ConfigMap, ConfigSource, Resolved, Synonym};
 use super::{Config, Key, MS_PER_HOUR, Value, agreement, registry};
 use crate::planted::planted;
 use crate::{ConfigResource, MetadataImage};
@@ -39,6 +39,10 @@ const KEYS: [(&str, KeepsMost); 10] = [
     (CLEANER_KEY, KeepsMost::Only("false")),
     (OFFSETS_KEY, KeepsMost::Largest),
 ];
+
+/// The defaults that only decide how soon records go. Each node applies its own, and reports them if its file has them.
+pub(super) const PACE_KEYS: [&str; 5] =
+    ["log.roll.ms", "log.roll.jitter.ms", "log.segment.bytes", "log.index.size.max.bytes", "log.cleaner.min.cleanable.ratio"];
 
 /// Which of two values keeps more records.
 #[derive(Clone, Copy)]
@@ -81,7 +85,7 @@ pub fn report(config: &Config, image: &MetadataImage) -> Option<String> {
     let previous = reported(image, config.broker_id());
     let own = |key: &'static Key| config.written(key.name).map(|(value, _)| value).or_else(|| remembered(config, key, previous));
     let is_due = image.is_cluster() || previous.is_some() || keys().any(|(key, _)| own(key).is_some_and(|own| is_above_default(key, &own)));
-    is_due.then(|| text(own, &agreement::written(config, KEYS.into_iter().map(|(name, _)| name).chain(CLUSTER_WIDE_KEYS))))
+    is_due.then(|| text(own, &agreement::written(config, KEYS.into_iter().map(|(name, _)| name).chain(CLUSTER_WIDE_KEYS).chain(PACE_KEYS))))
 }
 
 fn text(value: impl Fn(&'static Key) -> Option<Value>, written: &str) -> String {
@@ -229,6 +233,16 @@ pub fn differences(image: &MetadataImage) -> Vec<Difference> {
 
 fn keys() -> impl Iterator<Item = (&'static Key, KeepsMost)> {
     KEYS.into_iter().filter_map(|(name, rule)| Some((registry::broker_key(name)?, rule)))
+}
+
+/// Those of [`PACE_KEYS`] that a node has a value for, stored or in its file.
+pub(super) fn pace_of(image: &MetadataImage, id: BrokerId) -> ConfigMap {
+    let value = |name: &str| {
+        let stored = |resource: ConfigResource| image.config(&resource)?.get(name).cloned();
+        let of_file = || Some(agreement::find(written_part(reported(image, id)?)?, name)?.into());
+        stored(ConfigResource::broker(id)).or_else(|| stored(ConfigResource::broker_default())).or_else(of_file)
+    };
+    PACE_KEYS.into_iter().filter_map(|name| Some((name.into(), value(name)?))).collect()
 }
 
 /// The value that a node would apply by itself.

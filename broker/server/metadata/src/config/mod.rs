@@ -101,6 +101,7 @@ pub struct Config {
     entries: Vec<Entry>,
     listener_entries: Vec<ListenerEntry>,
     providers: Providers,
+    supplied: Vec<placeholders::Supplied>,
     notes: Vec<String>,
 }
 
@@ -268,6 +269,7 @@ pub struct ConfigBuilder {
     secures_brokers: bool,
     kafka_quorum: kafka_quorum::KafkaQuorum,
     providers: Providers,
+    supplied: Vec<placeholders::Supplied>,
 }
 
 impl Default for ConfigBuilder {
@@ -289,6 +291,7 @@ impl ConfigBuilder {
             secures_brokers: false,
             kafka_quorum: Default::default(),
             providers: Providers::default(),
+            supplied: Vec::new(),
         }
     }
 
@@ -431,7 +434,19 @@ impl ConfigBuilder {
     }
 
     /// The configuration, or all that is wrong with it.
-    pub fn finish(mut self) -> Result<Config, ConfigError> {
+    pub fn finish(self) -> Result<Config, ConfigError> {
+        let supplied = self.supplied.clone();
+        let mut checked = self.check();
+        match &mut checked {
+            Ok(config) => config.notes.iter_mut().for_each(|note| *note = placeholders::without_supplied(&supplied, "", note)),
+            Err(ConfigError(all)) => {
+                all.iter_mut().for_each(|one| one.reason = placeholders::without_supplied(&supplied, &one.key, &one.reason))
+            }
+        }
+        checked
+    }
+
+    fn check(mut self) -> Result<Config, ConfigError> {
         self.derive_listeners();
         let runs_alone = self.follow_kafka_quorum();
         let values: Vec<Value> = self.entries.iter().map(|e| e.value.clone()).collect();
@@ -473,8 +488,8 @@ impl ConfigBuilder {
         }
         let listener_settings = per_listener::settings(&client_listeners, &values, &self.listener_entries);
         let (entries, listener_entries) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.listener_entries));
-        let providers = std::mem::take(&mut self.providers);
-        let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, providers, notes };
+        let (providers, supplied) = (std::mem::take(&mut self.providers), std::mem::take(&mut self.supplied));
+        let mut config = Config { settings, client_listeners, listener_settings, entries, listener_entries, providers, supplied, notes };
         config.offer_kerberos_by_default();
         config.notes.extend(sasl::notes(&config).into_iter().chain(kerberos::notes(&config)));
         config.notes.extend(mistakes::shown_passwords(&config).into_iter().chain(exposure::note(&config)));

@@ -1,24 +1,47 @@
 //! `Shortening`: in what a topic keeps less after a change of settings, and whether the topic is protected from that. Pure.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 use coreline_storage::cleaner::retention::Limits;
 use serde::{Deserialize, Serialize};
 
 use super::effective::topic_settings;
 use super::tiering::{ENABLE_KEY, is_on};
-use super::{Config, TopicSettings};
+use super::{Config, ConfigMap, Overrides, TopicSettings, keeping};
 use crate::MetadataImage;
 
 /// The setting of a topic that forbids its deletion, a trim, and a change of settings that lets records go sooner.
-pub(crate) const PROTECTION_KEY: &str = "delete.protection.enable";
+pub const PROTECTION_KEY: &str = "delete.protection.enable";
 
 /// Whether the topic has [`PROTECTION_KEY`].
 pub fn is_protected(image: &MetadataImage, topic: &str) -> bool {
     is_on(image.topic_config(topic).and_then(|own| own.get(PROTECTION_KEY)).map(|value| &**value))
 }
 
+/// Whether a change of settings must not shorten the topic. A copy deletes nothing by itself, and has to follow its source.
+pub fn is_guarded(image: &MetadataImage, topic: &str) -> bool {
+    let is_shrunk = |id| image.shrink_of(id).is_some_and(|(old, _)| old == id);
+    is_protected(image, topic) && image.topic_id(topic).is_some_and(|id| image.closure(id).is_none() || is_shrunk(id))
+}
+
 /// The advice in a refusal.
 pub fn how_to_unprotect(topic: &str) -> String {
     format!("first run `coreline topic alter {topic} --unset {PROTECTION_KEY}`")
+}
+
+/// The same with what else helps against the refusal of a change of the brokers' settings.
+pub fn advice(topic: &str, is_of_brokers: bool) -> String {
+    let or = if is_of_brokers { ", or give it a value of its own" } else { "" };
+    format!("That topic is protected: {}{or}", how_to_unprotect(topic))
+}
+
+/// A topic's settings on another node, which has these values of [`keeping::PACE_KEYS`]. All else that decides is the cluster's.
+fn with_pace(here: &TopicSettings, topic: Option<&ConfigMap>, pace: &ConfigMap) -> TopicSettings {
+    static BUILT_IN: LazyLock<Config> = LazyLock::new(Config::default);
+    let TopicSettings { segment_ms, segment_jitter_ms, segment_bytes, segment_index_bytes, min_cleanable_dirty_ratio, .. } =
+        BUILT_IN.topic_settings(&Overrides { topic, broker: Some(pace), ..Overrides::default() });
+    TopicSettings { segment_ms, segment_jitter_ms, segment_bytes, segment_index_bytes, min_cleanable_dirty_ratio, ..here.clone() }
 }
 
 /// Has only the limits that are tighter than before, so records that are about to go anyway do not count against another change. It is
@@ -86,11 +109,21 @@ const HASTENERS: [Hastener; 8] = [
 ];
 
 impl Shortening {
-    /// `None` if the topic keeps no less than before.
+    /// `None` if the topic keeps no less than before, on any node.
     pub fn of(config: &Config, before: &MetadataImage, after: &MetadataImage, topic: &str) -> Option<Shortening> {
         let has_own_age = |image: &MetadataImage| image.topic_config(topic).is_some_and(|own| own.contains_key("retention.ms"));
         let (was, is) = (topic_settings(config, before, topic), topic_settings(config, after, topic));
-        Shortening::between(&was, &is, (has_own_age(before), has_own_age(after)))
+        let ages = (has_own_age(before), has_own_age(after));
+        let here = Shortening::between(&was, &is, ages);
+        if here.is_some_and(|here| here.hastens()) {
+            return here;
+        }
+        let paces = |id| [before, after].map(|image| keeping::pace_of(image, id));
+        let mut others = BTreeSet::from_iter(before.brokers().map(|node| paces(node.id)));
+        others.remove(&paces(config.broker_id()));
+        let [had, has] = [before, after].map(|image| image.topic_config(topic).map(AsRef::as_ref));
+        let there = |[old, new]: &[ConfigMap; 2]| Shortening::between(&with_pace(&was, had, old), &with_pace(&is, has, new), ages);
+        others.iter().filter(|_| before.is_cluster()).filter_map(there).find(Shortening::hastens).or(here)
     }
 
     /// A first `retention.ms` of the topic's own counts whatever its value: records that were old when they arrived then age by their
@@ -172,7 +205,6 @@ impl Compaction {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ConfigMap, Overrides};
 
     #[test]
     fn only_limits_that_become_tighter_count() {

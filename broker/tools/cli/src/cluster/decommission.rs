@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use coreline_wire::message::deleted_topics::KeptTopic;
 use serde::Serialize;
 
 use super::nodes::switch;
@@ -12,6 +13,7 @@ use super::wait::WaitArg;
 use crate::client::ClientError;
 use crate::failure::Failure;
 use crate::moment::show_bytes;
+use crate::out::harmless;
 use crate::remote::Session;
 use crate::topic::show::count;
 
@@ -28,6 +30,9 @@ pub(crate) struct DecommissionArgs {
     /// Keep the node. Replicas that have moved or are being copied do not return; `coreline cluster balance` fills it again.
     #[arg(long, conflicts_with = "wait")]
     cancel: bool,
+    /// Go on although the node is down and has the only replica of a deleted topic, which is then purged.
+    #[arg(long, conflicts_with = "cancel")]
+    execute: bool,
 }
 
 #[derive(Serialize)]
@@ -66,9 +71,16 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
         note!("this user may not describe all topics, so node {id} may hold more than is shown; keep it running until it is out");
     }
     if !was_leaving && !args.cancel {
-        check_room(&state, &state::disks(&state, &mut session.cluster), id)?;
-        if !state.is_live(id) && coreline_reports::topic::kept(&mut session.cluster).is_ok_and(|topics| !topics.is_empty()) {
-            note!("node {id} is down, so a deleted topic is purged if that node has the only replica of one of its partitions");
+        let disks = state::disks(&state, &mut session.cluster);
+        check_room(&state, &disks, id)?;
+        let kept = coreline_reports::topic::kept(&mut session.cluster)?;
+        let stranded = Vec::from_iter(kept.iter().filter(|topic| is_stranded(&state, &disks, id, topic)));
+        for topic in &stranded {
+            let when = if state.is_live(id) { " if the node goes down before it is empty" } else { "" };
+            note!("this purges the deleted topic '{}'{when}: no other running node has all of it", harmless(&topic.name));
+        }
+        if !stranded.is_empty() && !state.is_live(id) && !args.execute {
+            return Err(Failure::Failed(format!("nothing was changed; start node {id} first, or add --execute to go on")));
         }
     }
     if was_leaving == args.cancel {
@@ -103,6 +115,13 @@ pub(crate) fn decommission(session: &mut Session, args: &DecommissionArgs) -> Re
         return Err(Failure::Failed(format!("the decommission of node {id} was cancelled")));
     }
     session.out.value_or_line(&progress, &progress.sentence())
+}
+
+/// Whether a partition of a deleted topic is on no running node that stays.
+fn is_stranded(state: &State, disks: &BTreeMap<i32, Result<Disk, ClientError>>, id: i32, topic: &KeptTopic) -> bool {
+    let staying = || state.nodes.iter().filter(|node| node.id != id && !node.leaving);
+    let is_held = |partition| staying().any(|node| size(disks, Some(node.id), &(topic.hidden_name.clone(), partition)).is_some());
+    !(0..topic.partitions).all(is_held)
 }
 
 fn check_room(state: &State, disks: &BTreeMap<i32, Result<Disk, ClientError>>, id: i32) -> Result<(), Failure> {
@@ -169,5 +188,15 @@ mod tests {
         assert!(progress(&state, &disks, 1).sentence().contains("the disk of node 3 is full"));
         state.partitions[0].leader = None;
         assert!(progress(&state, &disks, 1).sentence().contains("no leader to copy"));
+    }
+
+    #[test]
+    fn a_deleted_topic_is_stranded_if_only_the_leaving_node_has_one_of_its_partitions() {
+        let state = State::sample(&["", "", ""], &[]);
+        let disk = |partition| Ok(Disk { bytes: BTreeMap::from([(("t (deleted)".to_owned(), partition), 0)]), ..Disk::default() });
+        let disks = BTreeMap::from([(1, disk(0)), (2, disk(0)), (3, disk(1))]);
+        let (name, hidden_name, id) = ("t".to_owned(), "t (deleted)".to_owned(), coreline_wire::TopicId::ZERO);
+        let topic = KeptTopic { name, hidden_name, id, partitions: 2, deleted_at_ms: 0, left_ms: 1 };
+        assert_eq!([1, 2, 3].map(|node| is_stranded(&state, &disks, node, &topic)), [false, false, true]);
     }
 }

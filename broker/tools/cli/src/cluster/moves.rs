@@ -47,7 +47,7 @@ pub(crate) struct MoveArgs {
     /// End the moves, and keep the replicas that the partitions had before.
     #[arg(long, conflicts_with = "to")]
     cancel: bool,
-    /// The JSON of kafka-reassign-partitions.sh, with the replicas of each partition; `-` is standard input.
+    /// The JSON of kafka-reassign-partitions.sh, or a plan that --dry-run has printed; `-` is standard input.
     #[arg(long, value_name = "FILE", aliases = ["reassignment-json-file", "from-file"], conflicts_with_all = ["partitions", "to"])]
     file: Option<PathBuf>,
     /// With a file: also delete replicas where it names fewer than a partition has.

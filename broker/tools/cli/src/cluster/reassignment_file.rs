@@ -1,4 +1,5 @@
-//! Reads the JSON file of `kafka-reassign-partitions.sh`: the replicas that each partition shall have.
+//! Reads the JSON file of `kafka-reassign-partitions.sh`, or a plan that these commands have printed: the replicas that each
+//! partition shall have.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,6 +23,7 @@ pub(super) struct Reassignment {
     pub(super) topic: String,
     pub(super) partition: i32,
     /// The first one leads.
+    #[serde(alias = "to")]
     pub(super) replicas: Vec<i32>,
     #[serde(default)]
     log_dirs: Vec<String>,
@@ -38,11 +40,20 @@ fn parse(text: &str) -> Result<Vec<Reassignment>, String> {
     if text.trim_start().starts_with("Current partition replica assignment") {
         return Err("it has the whole output of --generate; keep only the JSON below \"Proposed partition reassignment\"".into());
     }
-    let file: File = serde_json::from_str(text).map_err(|error| format!("{error}; {FORM}"))?;
-    if let Some(version) = file.version.filter(|version| *version != 1) {
-        return Err(format!("it has version {version}, and only version 1 is known"));
-    }
-    let all = file.partitions.filter(|all| !all.is_empty()).ok_or_else(|| format!("it lists no \"partitions\"; {FORM}"))?;
+    let wrong = |error: serde_json::Error| format!("{error}; {FORM}");
+    let all = match text.trim_start() {
+        rows if rows.starts_with('[') => serde_json::from_str(text).map_err(wrong)?,
+        table if table.split_whitespace().take(4).eq(["TOPIC", "PARTITION", "FROM", "TO"]) => {
+            table.lines().skip(1).filter(|line| !line.trim().is_empty()).map(of_line).collect::<Result<_, _>>()?
+        }
+        _ => {
+            let file: File = serde_json::from_str(text).map_err(wrong)?;
+            if let Some(version) = file.version.filter(|version| *version != 1) {
+                return Err(format!("it has version {version}, and only version 1 is known"));
+            }
+            file.partitions.filter(|all| !all.is_empty()).ok_or_else(|| format!("it lists no \"partitions\"; {FORM}"))?
+        }
+    };
     let mut seen = BTreeSet::new();
     for one in &all {
         let why = if !seen.insert((&one.topic, one.partition)) {
@@ -61,6 +72,16 @@ fn parse(text: &str) -> Result<Vec<Reassignment>, String> {
         return Err(format!("{}:{} {why}", one.topic, one.partition));
     }
     Ok(all)
+}
+
+/// A row of a printed plan. What follows the nodes is a size, or `-`, and a status.
+fn of_line(line: &str) -> Result<Reassignment, String> {
+    let read = || {
+        let [topic, partition, _, to, ..] = Vec::from_iter(line.split_whitespace())[..] else { return None };
+        let replicas = to.split(',').map(|node| node.parse().ok()).collect::<Option<_>>()?;
+        Some(Reassignment { topic: topic.to_owned(), partition: partition.parse().ok()?, replicas, log_dirs: Vec::new() })
+    };
+    read().ok_or_else(|| format!("'{}' is not TOPIC PARTITION FROM TO, with nodes such as 1,2", line.trim()))
 }
 
 const FORM: &str = r#"a reassignment is {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
@@ -99,5 +120,14 @@ mod tests {
             let why = parse(&text).unwrap_err();
             assert!(why.contains(words), "{text}: {why}");
         }
+    }
+
+    #[test]
+    fn a_printed_plan_reads_back() {
+        let json = r#"[{"topic":"t","partition":1,"from":[1,2],"to":[3,1],"bytes":0,"status":"would move","message":null}]"#;
+        for text in [json, "TOPIC  PARTITION  FROM  TO  TO-COPY  STATUS\nt  1  1,2  3,1  5 KiB  would move\n"] {
+            assert_eq!(parse(text), parse(&with(r#"{"topic":"t","partition":1,"replicas":[3,1]}"#)), "{text}");
+        }
+        assert_eq!(parse("[]"), Ok(Vec::new()));
     }
 }

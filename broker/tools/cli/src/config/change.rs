@@ -69,8 +69,14 @@ fn decide(
 pub(super) fn conclude(resource: &Resource, differences: Vec<Difference>, effect: &Effect, consent: Consent) -> (Outcome, bool) {
     let name = resource.kind_and_name().1;
     let Effect { records, unknown_partitions, later, topics, .. } = *effect;
-    let deletes =
-        (topics > 0).then_some(Deletion { records, at_once: effect.at_once.unwrap_or(records), later, unknown_partitions, topics });
+    let deletes = (topics > 0).then_some(Deletion {
+        records,
+        at_once: effect.at_once.unwrap_or(records),
+        later,
+        unknown_partitions,
+        topics,
+        kept_ms: None,
+    });
     for loss in &effect.losses {
         note!("the change {}", harmless(&loss.to_string()));
     }

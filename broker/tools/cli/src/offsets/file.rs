@@ -9,6 +9,7 @@ use super::columns::{self, Cell, Column, Row, number_of};
 use crate::client::{Cluster, Partition};
 use crate::csv;
 use crate::failure::Failure;
+use crate::input::Input;
 
 /// Number of rows in which the first column titles are looked for; a file may begin with a title of its own.
 const TITLE_ROWS_MAX: usize = 20;
@@ -47,7 +48,9 @@ pub(crate) fn read(text: &str, group: &str) -> Result<Offsets, String> {
     let Found { mut rows, mut groups } = if text.trim_start().starts_with(['[', '{']) { of_json(text)? } else { of_table(text)? };
     groups.extend(rows.iter().filter_map(|row| row.group.clone()));
     if groups.len() > 1 && !groups.contains(group) {
-        return Err(format!("has offsets of groups {}, but none of '{group}'", Vec::from_iter(groups).join(", ")));
+        let why =
+            if group.is_empty() { "and only those of one can apply; keep its rows".to_owned() } else { format!("but none of '{group}'") };
+        return Err(format!("has offsets of groups {}, {why}", Vec::from_iter(groups).join(", ")));
     }
     if let Some(row) = rows.iter().find(|row| row.group.is_none()).filter(|_| groups.iter().any(|named| named != group)) {
         return Err(format!("{}: has no group, although other rows have one; fill it in", row.at));
@@ -129,7 +132,10 @@ fn of_table(text: &str) -> Result<Found, String> {
     // Spreadsheets add a line that names the separator; people add comments.
     let is_row = |line: &str| !line.is_empty() && !line.starts_with("sep=") && !is_message(line);
     let is_comment = |line: &str| line.starts_with('#') && !line[1..].starts_with([',', ';', '\t']);
-    let lines = Vec::from_iter((1..).zip(text.lines()).filter(|(_, line)| is_row(line.trim()) && !is_comment(line.trim())));
+    let all = numbered_rows(text)?;
+    let lines = Vec::from_iter(
+        all.iter().map(|(number, line)| (*number, line.as_str())).filter(|(_, line)| is_row(line.trim()) && !is_comment(line.trim())),
+    );
     let has_titles =
         lines.iter().filter(|(_, line)| heading(line).is_none()).take(TITLE_ROWS_MAX).any(|(_, line)| Titles::of(line).is_some());
     // `kafka-get-offsets.sh` prints TOPIC:PARTITION:OFFSET.
@@ -157,20 +163,53 @@ fn of_table(text: &str) -> Result<Found, String> {
         }
         let implied = titles.is_none().then(|| Titles::implied(plain_separator, &fields));
         let Some(Titles { names, columns, .. }) = titles.as_ref().or(implied.as_ref()) else { continue };
-        let cell = |(place, (column, title)): (usize, (&Column, _))| Cell {
-            column: *column,
-            title: String::as_str(title),
-            text: fields.get(place).map_or("", String::as_str),
-        };
-        let cells = Vec::from_iter(columns.iter().zip(names).enumerate().map(cell));
-        // Kafka's tool has such a row for a member without partitions.
-        if cells.iter().filter(|cell| matches!(cell.column, Column::Topic | Column::Partition)).all(|cell| cell.text == "-") {
-            continue;
+        let is_spaced = titles.as_ref().is_some_and(|titles| titles.separator.is_none());
+        for fields in rows_in(&fields, columns, (titles.is_some(), is_spaced)).map_err(wrong)? {
+            let cell = |(place, (column, title)): (usize, (&Column, _))| Cell {
+                column: *column,
+                title: String::as_str(title),
+                text: fields.get(place).map_or("", String::as_str),
+            };
+            let cells = Vec::from_iter(columns.iter().zip(names).enumerate().map(cell));
+            // Kafka's tool has such a row for a member without partitions.
+            if cells.iter().filter(|cell| matches!(cell.column, Column::Topic | Column::Partition)).all(|cell| cell.text == "-") {
+                continue;
+            }
+            let row = columns::row(format!("line {number}"), &cells).map_err(wrong)?;
+            found.rows.push(Row { group: row.group.clone().or_else(|| group.map(str::to_owned)), ..row });
         }
-        let row = columns::row(format!("line {number}"), &cells).map_err(wrong)?;
-        found.rows.push(Row { group: row.group.clone().or_else(|| group.map(str::to_owned)), ..row });
     }
     Ok(found)
+}
+
+/// The rows of a text with the numbers of their first lines. A quoted field may have line ends.
+fn numbered_rows(text: &str) -> Result<Vec<(u64, String)>, String> {
+    let (mut input, delimiters, mut rows) = (Input::new(text.as_bytes(), false), [",", ";", "\t"].map(String::from), Vec::new());
+    while input.fill(1)? {
+        let number = input.line();
+        rows.push((number, csv::row(&mut input, &delimiters).map_err(|why| format!("line {number}: {why}"))?));
+    }
+    Ok(rows)
+}
+
+/// The rows among the fields of one line. No field is dropped that may be a part of the offset, or of another row.
+fn rows_in<'a>(fields: &'a [String], columns: &[Column], (has_titles, is_spaced): (bool, bool)) -> Result<Vec<&'a [String]>, String> {
+    let is_number = |field: &String| number_of::<u64>(field).is_some();
+    if !has_titles && fields.iter().zip(columns).any(|(field, column)| *column == Column::Unknown && is_number(field)) {
+        return Err("has a number after the offset; write offsets without separators, or add a line with the titles of the columns".into());
+    }
+    let ends_with_remark = matches!(columns.last(), Some(Column::Remark | Column::Unknown));
+    match fields.split_at_checked(columns.len()) {
+        Some((_, further)) if further.iter().all(String::is_empty) => Ok(vec![fields]),
+        // A remark may have the separator in it.
+        Some(([.., last], _)) if ends_with_remark && !is_number(last) => Ok(vec![fields]),
+        // Some releases of Kafka's tool print a plan without line ends.
+        Some(_) if is_spaced && fields.len().is_multiple_of(columns.len()) => Ok(fields.chunks(columns.len()).collect()),
+        Some(_) => {
+            Err(format!("has {} fields under {} titles; write offsets without separators, one in each line", fields.len(), columns.len()))
+        }
+        None => Ok(vec![fields]),
+    }
 }
 
 /// The field separator; `None` for spaces.
@@ -276,7 +315,9 @@ mod tests {
             format!(
                 "group g: Empty, classic, 0 members\nTOPIC  PARTITION  COMMITTED  START  END\n{LONG}  0  5  0  9\nt  1  6  0  9\nu  0  -  0  9\n"
             ),
+            format!("topic,partition,offset,note\n{LONG},0,5,\"it was\nt,2,900,once\"\nt,1,6,a, b\n"),
             // What Kafka's tools print.
+            format!("\nGROUP TOPIC PARTITION NEW-OFFSET\ng {LONG} 0 5     g t 1 6\n"),
             format!("\nGROUP TOPIC PARTITION NEW-OFFSET\ng {LONG} 0 5\ng t 1 6\n"),
             format!(
                 "GROUP TOPIC PARTITION CURRENT-OFFSET LAG\ng {LONG} 0 5 4\ng t 1 6 3\n\nGROUP TOPIC PARTITION CURRENT-OFFSET LAG\nh t 1 9 0\n"
@@ -338,6 +379,10 @@ mod tests {
             ("topic,partition,lag\nt,0,1\n", "line 1: 'topic,partition,lag' has no column for offsets"),
             ("t 0 1\nt 0 2\n", "line 2: topic 't' partition 0 has offset 2, but 1 in line 1"),
             ("a,t,0,1\nb,t,0,2\n", "has offsets of groups a, b, but none of 'g'"),
+            ("topic,partition,offset\nt,0,1,002\n", "line 2: 't,0,1,002' has 4 fields under 3 titles"),
+            ("t,0,1,002\n", "line 1: 't,0,1,002' has a number after the offset"),
+            ("t 0 1 t 1 2\n", "line 1: 't 0 1 t 1 2' has a number after the offset"),
+            ("t,0,1\nt,1,2,\"a\nt,2,3\n", "line 2: the input ends inside quotes"),
             ("[{]", "is not valid JSON"),
             (r#"[{"topic":"t","partition":0,"offset":-4}]"#, "object 1: has the offset '-4', which is not a whole number"),
             ("Topic,Partition,Offset,Committed\nt,0,1,2\n", "line 2: 't,0,1,2' has 1 under 'Offset' and 2 under 'Committed'"),
@@ -362,6 +407,10 @@ mod tests {
             let error = read(text, "g").expect_err(text);
             assert!(error.starts_with(why), "{text:?}: {error}");
         }
+        assert_eq!(
+            read("a,t,0,1\nb,t,0,2\n", ""),
+            Err("has offsets of groups a, b, and only those of one can apply; keep its rows".into())
+        );
     }
 
     #[test]

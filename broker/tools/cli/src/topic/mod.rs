@@ -141,7 +141,7 @@ pub(crate) struct UndeleteArgs {
     /// Treat the patterns as regular expressions that match the whole name.
     #[arg(short = 'r', long)]
     pub(crate) regex: bool,
-    /// Bring back the topics that a pattern matches, instead of only listing them. Not needed for plain names.
+    /// Bring back the topics that a pattern matches, instead of only listing them, and let --replace delete a topic that has records.
     #[arg(long)]
     pub(crate) execute: bool,
     /// Only show what would be brought back.
@@ -233,7 +233,7 @@ pub(crate) fn run(args: &Invocation<TopicCommand>) -> Result<(), Failure> {
         TopicCommand::Delete(delete) => {
             let patterns = Pattern::parse_all(&delete.topics, delete.regex)?;
             match delete.deleted {
-                true => deleted::purge_matching(&mut args.remote.open()?, delete, &patterns),
+                true => deleted::purge_matching(&mut args.remote.open_live()?, delete, &patterns),
                 false => change::delete(&mut args.remote.open()?, delete, &patterns),
             }
         }
@@ -253,7 +253,7 @@ pub(crate) fn run(args: &Invocation<TopicCommand>) -> Result<(), Failure> {
                 Some(path) => Before::File(crate::group::offsets_of(path, "")?),
                 None => Before::Point(crate::range::point(trim.offset.as_deref().unwrap_or_default())?, only),
             };
-            change::trim(&mut args.remote.open()?, trim, before)
+            change::trim(&mut args.remote.open_live()?, trim, before)
         }
     }
 }

@@ -12,7 +12,7 @@ pub(super) enum Promise {
     Rows,
     /// The offsets in this field. The change takes them as a file, so that a time or the end of a log is not looked up again.
     Offsets(&'static str),
-    /// The most records that a change deletes. One that deletes none needs no preview.
+    /// The most records that a change deletes, and the least time in which they can be brought back. One that deletes none needs no preview.
     Deletion,
 }
 
@@ -52,7 +52,10 @@ impl Promise {
                 let place = |row: &Value| format!("{},{},{}", row["topic"].as_str().unwrap_or_default(), row["partition"], row[field]);
                 Some(Vec::from_iter(rows.as_array().into_iter().flatten().map(place)).join(" "))
             }
-            Promise::Deletion => rows[0].get("deletes").map(|all| format!("{} {}", all["records"], all["unknown_partitions"])),
+            Promise::Deletion => {
+                let all = rows[0].get("deletes")?;
+                Some(format!("{} {} {}", all["records"], all["unknown_partitions"], all["kept_ms"].as_u64().unwrap_or(0)))
+            }
         }
     }
 
@@ -65,9 +68,11 @@ impl Promise {
     /// Whether a user who has confirmed one effect has agreed to the present one. On a busy topic the number of records grows all the
     /// time, so the user may agree to that.
     pub(super) fn holds(self, confirmed: &str, present: &str, may_grow: bool) -> bool {
-        let numbers = |effect: &str| effect.split_once(' ').and_then(|(a, b)| a.parse::<u64>().ok().zip(b.parse::<u64>().ok()));
+        let numbers = |effect: &str| <[u64; 3]>::try_from(effect.split(' ').map(|one| one.parse().ok()).collect::<Option<Vec<_>>>()?).ok();
         match (self, numbers(confirmed), numbers(present)) {
-            (Promise::Deletion, Some((shown, unknown)), Some((now, unknown_now))) => (now <= shown || may_grow) && unknown_now <= unknown,
+            (Promise::Deletion, Some([shown, unknown, kept_ms]), Some([now, unknown_now, kept_ms_now])) => {
+                (now <= shown || may_grow) && unknown_now <= unknown && kept_ms_now >= kept_ms
+            }
             _ => confirmed == present,
         }
     }
@@ -75,5 +80,17 @@ impl Promise {
     /// The lines of the command's file, if the promise is one of offsets.
     pub(super) fn offsets(self, plan: &Plan) -> Option<Vec<&str>> {
         matches!(self, Promise::Offsets(_)).then(|| plan.effect.split(' ').collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_is_shown_again_if_its_way_back_has_become_shorter() {
+        let rows = |kept_ms| serde_json::json!([{ "deletes": { "records": 5, "unknown_partitions": 0, "kept_ms": kept_ms } }]);
+        let effect = |kept_ms: u64| Promise::Deletion.effect(&rows(kept_ms)).expect("it deletes");
+        assert_eq!([0, 60_000, 90_000].map(|now_ms| Promise::Deletion.holds(&effect(60_000), &effect(now_ms), true)), [false, true, true]);
     }
 }

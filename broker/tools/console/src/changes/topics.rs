@@ -118,7 +118,7 @@ pub(super) const ALL: &[Change] = &[
             Field("replace", "Delete a topic that has the name now; its consumers must be stopped", Check, ""),
         ],
         confirm: Some("topic"),
-        preview: Some(Preview::WithDryRun),
+        preview: Some(Preview::Both),
         promise: Promise::Deletion,
         facts: time_left,
         line: |p| {
