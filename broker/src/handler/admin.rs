@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use coreline_controller::standby_gate;
 use coreline_dataplane::request::RequestContext;
 use coreline_dataplane::runtime::clock;
 use coreline_dataplane::security::audit::{self, Change};
@@ -10,6 +11,7 @@ use coreline_dataplane::security::authorizer::Caller;
 use coreline_dataplane::security::gate::Gate;
 use coreline_dataplane::shard::Shard;
 use coreline_wire::acl::ResourceType;
+use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
 use kafka_protocol::protocol::StrBytes;
@@ -43,12 +45,18 @@ pub async fn submit(shard: &Shard, ctx: &RequestContext, request: ControllerRequ
     if let Some(error) = on_behalf::login_refusal(&shard.gate(ctx), &shard.image(), &request) {
         return Err(error);
     }
+    let is_importer = shard.is_importer(ctx) || ctx.api_key == ApiKey::ImportControl.code();
+    if !standby_gate::is_at_controller(&shard.image()) {
+        standby_gate::check(&shard.image(), &request, is_importer)?;
+    }
+    let caller = || Caller { api_key: if is_importer { ApiKey::ImportControl.code() } else { ctx.api_key }, ..Caller::of(ctx) };
     // Without any security the request goes bare, so that a controller of an earlier release understands it.
     let is_bare = shard.gate(ctx).is_off()
         && ctx.principal().is_anonymous()
         && !audit::is_kept()
+        && !is_importer
         && !matches!(request, ControllerRequest::Security(_));
-    let request = if is_bare { request } else { ControllerRequest::OnBehalf { caller: Caller::of(ctx), request: Box::new(request) } };
+    let request = if is_bare { request } else { ControllerRequest::OnBehalf { caller: caller(), request: Box::new(request) } };
     match shard.controller.submit(request).await {
         Ok(ControllerResponse::Refused(error)) => Err(error),
         answer => answer.map_err(|error| ApiError::from(&error)),

@@ -11,6 +11,7 @@ use coreline_dataplane::shard::{Shard, ShardReply, ShardRequest, catch_up};
 use coreline_dataplane::time;
 use coreline_registry::{Change, Changed, Code, FOREIGN_TOPIC, Imported, Proposal, SubjectVersion};
 use coreline_wire::error_code::ErrorCode;
+use coreline_wire::message::standby::REFUSAL;
 
 use super::admin::submit;
 use super::describe_schemas::{decode, no_quorum};
@@ -59,8 +60,11 @@ async fn register(shard: &Shard, ctx: &RequestContext, proposal: Arc<Proposal>, 
             return Ok(Changed::Version(Box::new(known)));
         }
         let (checked, now_ms) = (Arc::clone(&proposal), time::now_ms());
-        let registration = match schema_parser::run(move |parser| check::registration(&image, parser, &checked, now_ms)).await {
+        let plan = schema_parser::run(move |parser| check::registration(&image, parser, &checked, now_ms)).await;
+        let registration = match plan {
             Ok(Plan::Known(known)) => return Ok(Changed::Version(known)),
+            // The check would only name the mode that a standby's registry has.
+            _ if super::standby_gate::check(shard, ctx).is_err() => return Err(Code::NotPermitted.because(REFUSAL)),
             _ if !is_current => return Err(no_quorum()),
             Ok(Plan::New(registration)) => registration,
             Err(error) => return Err(error),
@@ -123,6 +127,7 @@ async fn ask(shard: &Shard, ctx: &RequestContext, request: SchemaRequest) -> Out
             let why = error.message.unwrap_or_else(|| error.code.name().to_owned());
             Err(match error.code {
                 ErrorCode::ClusterAuthorizationFailed => Code::Forbidden.because(why),
+                ErrorCode::PolicyViolation => Code::NotPermitted.because(why),
                 _ => Code::Unavailable.because(format!("The controller has not confirmed the change, which may still take effect: {why}")),
             })
         }

@@ -31,7 +31,10 @@ use super::{codec, share_offsets};
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let response = match alter(shard, ctx, codec::decode(ctx, body)?).await {
         Ok(topics) => AlterShareGroupOffsetsResponse::default().with_responses(topics),
-        Err(error) => AlterShareGroupOffsetsResponse::default().with_error_code(error.code()),
+        Err(error) => {
+            let message = (error == ErrorCode::PolicyViolation).then(|| coreline_wire::message::standby::REFUSAL.into());
+            AlterShareGroupOffsetsResponse::default().with_error_code(error.code()).with_error_message(message)
+        }
     };
     codec::encode(ctx, &response)
 }
@@ -39,6 +42,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 async fn alter(shard: &Rc<Shard>, ctx: &RequestContext, request: AlterShareGroupOffsetsRequest) -> Result<Vec<TopicResult>, ErrorCode> {
     let (gate, image) = (shard.gate(ctx), shard.image());
     check_group(shard, &gate, feature::SHARE, &request.group_id)?;
+    super::standby_gate::refusal(shard, ctx).map_or(Ok(()), Err)?;
     let (mut results, mut topics, mut offsets) = (Vec::new(), Vec::new(), BTreeMap::new());
     for asked in request.topics {
         let is_allowed = gate.topic(&asked.topic_name);

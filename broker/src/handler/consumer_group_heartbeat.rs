@@ -29,7 +29,8 @@ const CLIENT_ID_VERSION: i16 = 1;
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: ConsumerGroupHeartbeatRequest = codec::decode(ctx, body)?;
     let gate = shard.gate(ctx);
-    let answer = if !consumer_groups_enabled(&shard.image()) {
+    let is_member = request.member_epoch > 0;
+    let mut answer = if !consumer_groups_enabled(&shard.image()) {
         ConsumerHeartbeatAnswer::error(ErrorCode::UnsupportedVersion, None)
     } else if !gate.group(&request.group_id) {
         ConsumerHeartbeatAnswer::error(ErrorCode::GroupAuthorizationFailed, None)
@@ -38,6 +39,9 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     } else {
         shard.groups.consumer_heartbeat(ConsumerHeartbeat { sight: gate.sight(), ..to_coordinator(ctx, request) }).await
     };
+    if is_member {
+        answer.error = super::standby_gate::for_member(shard, ctx, answer.error);
+    }
     codec::encode(ctx, &respond(answer))
 }
 

@@ -27,12 +27,13 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let (image, gate) = (shard.image(), shard.gate(ctx));
     let unknown = RecordsDeleted { error: ErrorCode::UnknownTopicOrPartition, low_watermark: Offset::NONE };
     let internal = RecordsDeleted { error: ErrorCode::InvalidTopicException, low_watermark: Offset::NONE };
+    let of_standby = super::standby_gate::refusal(shard, ctx).map(|error| RecordsDeleted { error, ..unknown });
     let mut pace = Pace::new();
     let mut outcomes = Vec::new();
     let mut parts = Vec::new();
     for topic in &request.topics {
         let (found, is_allowed) = (image.topic_by_name(&topic.name), gate.topic(&topic.name));
-        if is_allowed && found.is_some() {
+        if is_allowed && found.is_some() && of_standby.is_none() {
             let offsets = topic.partitions.iter().map(|p| format!("partition {} before {}", p.partition_index, p.offset));
             announce(ctx, "delete-records", &topic.name, || offsets.collect::<Vec<_>>().join(", ")).await;
         }
@@ -41,6 +42,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             let located = found.filter(|t| t.partition(p.partition_index).is_some());
             outcomes.push(match located {
                 _ if !is_allowed => Some(RecordsDeleted { error: ErrorCode::TopicAuthorizationFailed, ..unknown }),
+                _ if of_standby.is_some() => of_standby,
                 Some(topic) if topic.is_internal() => Some(internal),
                 Some(topic) if is_protected(&image, &topic.name) => Some(RecordsDeleted { error: ErrorCode::PolicyViolation, ..unknown }),
                 Some(topic) => {

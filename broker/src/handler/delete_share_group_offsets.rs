@@ -20,7 +20,10 @@ use super::{codec, share_offsets};
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let response = match delete(shard, ctx, &codec::decode(ctx, body)?).await {
         Ok(topics) => DeleteShareGroupOffsetsResponse::default().with_responses(topics),
-        Err(error) => DeleteShareGroupOffsetsResponse::default().with_error_code(error.code()),
+        Err(error) => {
+            let message = (error == ErrorCode::PolicyViolation).then(|| coreline_wire::message::standby::REFUSAL.into());
+            DeleteShareGroupOffsetsResponse::default().with_error_code(error.code()).with_error_message(message)
+        }
     };
     codec::encode(ctx, &response)
 }
@@ -28,6 +31,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
 async fn delete(shard: &Rc<Shard>, ctx: &RequestContext, request: &DeleteShareGroupOffsetsRequest) -> Result<Vec<TopicResult>, ErrorCode> {
     let gate = shard.gate(ctx);
     check_group(shard, &gate, feature::SHARE, &request.group_id)?;
+    super::standby_gate::refusal(shard, ctx).map_or(Ok(()), Err)?;
     let allowed: BTreeSet<&str> = request.topics.iter().map(|topic| topic.topic_name.as_str()).filter(|name| gate.topic(name)).collect();
     let mut deleted = Default::default();
     if !allowed.is_empty() {

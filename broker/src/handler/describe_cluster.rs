@@ -158,8 +158,14 @@ async fn caller(shard: &Shard, gate: &Gate<'_>) -> Bytes {
         pace.step().await;
     }
     let (has_groups, is_administrator) = (!gate.groups().is_empty(), gate.is_administrator());
-    let caller =
-        Caller { user: user.to_owned(), is_bound_to_hosts, has_groups, node_reads_groups: shard.config.reads_groups(), is_administrator };
+    let caller = Caller {
+        user: user.to_owned(),
+        is_bound_to_hosts,
+        has_groups,
+        node_reads_groups: shard.config.reads_groups(),
+        is_administrator,
+        is_on_standby: image.standby().is_some(),
+    };
     serde_json::to_vec(&caller).expect("it has only a text and flags").into()
 }
 

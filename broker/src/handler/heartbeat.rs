@@ -25,5 +25,5 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     };
     let is_allowed = shard.gate(ctx).group(&heartbeat.group_id);
     let error = if is_allowed { shard.groups.heartbeat(heartbeat).await } else { ErrorCode::GroupAuthorizationFailed };
-    codec::encode(ctx, &HeartbeatResponse::default().with_error_code(error.code()))
+    codec::encode(ctx, &HeartbeatResponse::default().with_error_code(super::standby_gate::for_member(shard, ctx, error).code()))
 }

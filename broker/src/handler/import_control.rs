@@ -9,7 +9,6 @@ use coreline_dataplane::request::{HandlerResult, RequestContext, Response};
 use coreline_dataplane::shard::Shard;
 use coreline_dataplane::shard::topic::id_reuse;
 use coreline_health::health::ANY_RUN;
-use coreline_wire::api::ApiKey;
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::message::import::{self, Begin, Control, Imports, Refusal};
 use coreline_wire::message::site::Watch;
@@ -41,6 +40,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         Control::Standby(Standby::ForkOf(partition)) => return standby::fork_of(shard, partition),
         Control::Standby(Standby::Look) => return standby::look(shard),
         Control::Standby(Standby::Removed(topics)) => return standby::removed(shard, topics),
+        Control::Standby(Standby::Room) => return standby::room(shard).await,
         mut control => {
             if let Control::Standby(
                 Standby::Take { claim: Claim::Lock { now_ms } | Claim::Live { now_ms, .. }, .. }
@@ -77,11 +77,6 @@ async fn control_imports(shard: &Shard, ctx: &RequestContext, control: Control) 
         id_reuse::confirm_emptied(shard, imports).await?;
     }
     imports
-}
-
-/// Whether this client may read and write the group offsets of closed topics.
-pub(super) fn is_importer(shard: &Shard, ctx: &RequestContext) -> bool {
-    ctx.client_id.as_deref() == Some(import::CLIENT_ID) && shard.gate(ctx).as_for(ApiKey::ImportControl).quiet().admits()
 }
 
 /// The response to ImportControl. An error has the same bytes for ImportAppend.

@@ -91,7 +91,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
             *topic = forbidden(name);
         }
     }
-    let is_standby = image.standby().is_some() && !super::import_control::is_importer(shard, ctx);
+    let is_standby = image.standby().is_some() && !shard.is_importer(ctx);
     let is_stray = || ctx.connection.has_produced() || image.has_just_become_standby(coreline_dataplane::time::now_ms());
     if is_standby && ctx.api_version >= ERROR_VERSION && is_stray() {
         answer.error_code = ErrorCode::RebootstrapRequired.code();

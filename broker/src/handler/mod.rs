@@ -83,6 +83,7 @@ pub mod share_group_heartbeat;
 mod share_offsets;
 mod slow_requests;
 mod standby;
+mod standby_gate;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod sync_group;

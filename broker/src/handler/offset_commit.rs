@@ -73,13 +73,13 @@ pub(super) async fn commit<K, F: Future<Output = CommitAnswer>>(
     let of_group = gate.refusal(ResourceType::Group, &group.group_id);
     let first_by_id = if ctx.api_key == ApiKey::OffsetCommit.code() { by_id::VERSION } else { txn_offset_commit::VERSION };
     let is_closed = |topic: &Asked<K>| topic.name.as_ref().is_some_and(|name| image.is_closed(name));
-    let is_importer = super::import_control::is_importer(shard, ctx);
+    let is_importer = shard.is_importer(ctx);
     let group = OffsetCommit { is_import: is_importer && topics.iter().all(is_closed), ..group };
-    // Only NOT_COORDINATOR makes a consumer look for its coordinator again, and so find the live site.
-    let of_closed = if image.standby().is_some() { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress };
+    let of_standby =
+        super::standby_gate::refusal_of_commit(shard, ctx, group.generation_id > 0 && ctx.api_key == ApiKey::OffsetCommit.code());
     let refusal = |topic: &mut Asked<K>| {
         let code = of_group.or_else(|| gate.topic_refusal(topic.name.as_ref()?, ctx.api_version >= first_by_id));
-        let code = code.or((!is_importer && is_closed(topic)).then_some(of_closed))?;
+        let code = code.or(of_standby).or((!is_importer && is_closed(topic)).then_some(ErrorCode::CoordinatorLoadInProgress))?;
         // Without its name, nothing of it reaches the coordinator.
         topic.name = None;
         Some(code)

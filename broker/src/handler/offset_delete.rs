@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_coordinator::messages::{CommitAnswer, OffsetDelete, OffsetDeleteAnswer};
 use coreline_dataplane::request::{HandlerResult, RequestContext};
 use coreline_dataplane::shard::Shard;
+use coreline_wire::acl::ResourceType;
 use coreline_wire::error_code::ErrorCode;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
@@ -21,8 +22,8 @@ use super::offset_commit::{Decided, merge};
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: OffsetDeleteRequest = codec::decode(ctx, body)?;
     let (image, gate) = (shard.image(), shard.gate(ctx));
-    if !gate.group(&request.group_id) {
-        return codec::encode(ctx, &OffsetDeleteResponse::default().with_error_code(ErrorCode::GroupAuthorizationFailed.code()));
+    if let Some(error) = gate.refusal(ResourceType::Group, &request.group_id).or_else(|| super::standby_gate::refusal(shard, ctx)) {
+        return codec::encode(ctx, &OffsetDeleteResponse::default().with_error_code(error.code()));
     }
     let exists = |topic: &str, partition: i32| image.topic_by_name(topic).is_some_and(|topic| topic.partition(partition).is_some());
     let (mut delete, mut decided) = to_coordinator(request, exists);

@@ -22,6 +22,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
     let request: OffsetForLeaderEpochRequest = codec::decode(ctx, body)?;
     let (image, gate) = (shard.image(), shard.gate(ctx));
     let unknown = EpochFound { error: ErrorCode::UnknownTopicOrPartition, leader_epoch: LeaderEpoch::NONE, end_offset: Offset::NONE };
+    let takes_any_epoch = super::standby_gate::takes_any_epoch(shard, ctx);
     let mut pace = Pace::new();
     let mut outcomes = Vec::new();
     let mut parts = Vec::new();
@@ -38,7 +39,7 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
                 let query = EpochQuery {
                     partition,
                     leader_epoch: LeaderEpoch::new(p.leader_epoch),
-                    current_leader_epoch: LeaderEpoch::new(p.current_leader_epoch),
+                    current_leader_epoch: LeaderEpoch::new(if takes_any_epoch { -1 } else { p.current_leader_epoch }),
                 };
                 parts.push((outcomes.len(), partition, query));
             }
@@ -60,7 +61,12 @@ pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> Han
         let mut out = OffsetForLeaderTopicResult::default().with_topic(topic.topic);
         for p in topic.partitions {
             pace.step().await;
-            let found = outcomes.next().flatten().unwrap_or(unknown);
+            let found = match outcomes.next().flatten().unwrap_or(unknown) {
+                found if found.end_offset != EpochFound::OPEN_END => found,
+                // A standby copies for ever, so its reader cannot wait for the end. Nothing is known to be truncated.
+                found if takes_any_epoch => EpochFound { error: ErrorCode::None, leader_epoch: LeaderEpoch::new(p.leader_epoch), ..found },
+                found => EpochFound { end_offset: Offset::NONE, ..found },
+            };
             out.partitions.push(
                 EpochEndOffset::default()
                     .with_partition(p.partition)

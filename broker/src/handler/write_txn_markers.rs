@@ -32,14 +32,15 @@ const RAISING_VERSION: i8 = 2;
 /// Writes the markers, one transaction after the other.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request = codec::decode_own(ctx, &body, WriteTxnMarkersRequest::decode)?;
-    let is_allowed = shard.gate(ctx).cluster();
+    let refusal =
+        if shard.gate(ctx).cluster() { super::standby_gate::refusal(shard, ctx) } else { Some(ErrorCode::ClusterAuthorizationFailed) };
     let mut response = WriteTxnMarkersResponse::default();
     for asked in request.markers {
         let mut result = WritableTxnMarkerResult::default().with_producer_id(asked.producer_id.into());
         for (name, indexes) in &asked.topics {
             let mut topic = WritableTxnMarkerTopicResult::default().with_name(TopicName(name.to_string().into()));
             for &index in indexes {
-                let error = if is_allowed { write(shard, &asked, name, index).await } else { ErrorCode::ClusterAuthorizationFailed };
+                let error = if let Some(error) = refusal { error } else { write(shard, &asked, name, index).await };
                 topic
                     .partitions
                     .push(WritableTxnMarkerPartitionResult::default().with_partition_index(index).with_error_code(error.code()));

@@ -11,6 +11,6 @@ if ! cmp -s package-lock.json installed; then
   npm ci --no-audit --no-fund --silent
   cp package-lock.json installed
 fi
-scripts=(console.js main.js access.js clients.js previews.js liveness.js)
+scripts=(console.js main.js access.js clients.js previews.js liveness.js standby.js)
 node_modules/.bin/eslint "${scripts[@]}"
 node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2023 --module nodenext "${scripts[@]}"

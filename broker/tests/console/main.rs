@@ -24,6 +24,7 @@ mod previews;
 mod provider;
 mod records;
 mod search;
+mod standby;
 mod tier;
 mod visitor;
 mod ways_in;

@@ -353,7 +353,16 @@ impl<D: Disk> Stores<D> {
 
     /// Writes batches to `lost/tails/` of the first disk that works, unless that has them or would exceed `folder_bytes_max`.
     pub async fn keep_batches(&self, topic: &str, tail: Tail, batches: &[u8], folder_bytes_max: u64) -> Result<(), KeepError> {
+        self.keeper()?.logs().keep_batches(topic, tail, batches, folder_bytes_max).await
+    }
+
+    /// What [`Self::keep_batches`] can still write.
+    pub async fn room_to_keep(&self, folder_bytes_max: u64) -> Result<coreline_wire::message::standby::Room, StorageError> {
+        self.keeper()?.logs().room_to_keep(folder_bytes_max).await
+    }
+
+    fn keeper(&self) -> Result<&Store<D>, StorageError> {
         let works = |(disk, store): &(usize, &Store<D>)| self.node().volumes()[*disk].check().is_ok() && !store.logs().poison.is_poisoned();
-        self.each().find(works).ok_or(StorageError::Closed)?.1.logs().keep_batches(topic, tail, batches, folder_bytes_max).await
+        Ok(self.each().find(works).ok_or(StorageError::Closed)?.1)
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use coreline_wire::ids::Offset;
-use coreline_wire::message::standby::TailKind;
+use coreline_wire::message::standby::{Room, TailKind};
 
 use super::Log;
 use super::shard_logs::ShardLogs;
@@ -73,6 +73,12 @@ impl<D: Disk> ShardLogs<D> {
             self.keep(topic, tail, batches.len() as u64, folder_bytes_max, fill).await?;
         }
         Ok(())
+    }
+
+    pub(crate) async fn room_to_keep(&self, folder_bytes_max: u64) -> StorageResult<Room> {
+        self.volume.tails.review(&self.disk, &self.dir).await?;
+        let free_bytes = self.space.room_for(&self.disk, &self.config).await;
+        Ok(Room { allowed_bytes: folder_bytes_max.saturating_sub(self.volume.tails.bytes()), free_bytes })
     }
 
     /// The file, if the folder has it already.

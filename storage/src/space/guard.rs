@@ -241,17 +241,21 @@ impl SpaceGuard {
     /// An error of a full disk when there is no room for `bytes` beside what was accepted and not written yet. For what takes room to free
     /// more of it: it leaves the reserve alone while clients are served, and once they are refused only a file of the journal.
     pub(crate) async fn check_for<D: Disk>(&self, disk: &D, config: &StoreConfig, dir: &Path, bytes: u64) -> StorageResult<()> {
-        let reserve = |space: DiskSpace| match self.is_low() || self.without_reserve.get() {
-            true => config.journal_file_bytes,
-            false => Marks::new(config.free_bytes_min, None, space.total).min.max(config.journal_file_bytes),
-        };
-        match disk.space().await {
-            Ok(space) if space.free.saturating_sub(self.claims.claimed()) < bytes.saturating_add(reserve(space)) => {
-                Err(IoError::os(IoOp::Write, dir, libc::ENOSPC).into())
-            }
+        match self.room_for(disk, config).await {
+            Some(room) if room < bytes.max(1) => Err(IoError::os(IoOp::Write, dir, libc::ENOSPC).into()),
             // Where it is not known, the write finds out.
             _ => Ok(()),
         }
+    }
+
+    /// The most bytes that [`Self::check_for`] allows.
+    pub(crate) async fn room_for<D: Disk>(&self, disk: &D, config: &StoreConfig) -> Option<u64> {
+        let space = disk.space().await.ok()?;
+        let reserve = match self.is_low() || self.without_reserve.get() {
+            true => config.journal_file_bytes,
+            false => Marks::new(config.free_bytes_min, None, space.total).min.max(config.journal_file_bytes),
+        };
+        Some(space.free.saturating_sub(self.claims.claimed()).saturating_sub(reserve))
     }
 }
 

@@ -317,7 +317,7 @@ pub enum ControllerResponse {
     DiskReported,
     /// To `Security`.
     Security(SecurityResponse),
-    /// To `OnBehalf`: nothing was done.
+    /// To `OnBehalf`, and to what a standby refuses: nothing was done.
     Refused(ApiError),
     /// To `Import`.
     Import(Result<Imports, ApiError>),

@@ -78,7 +78,9 @@ pub(super) fn decide(image: &MetadataImage, request: &DeletionRequest) -> Decisi
             decision.records.extend(disks::forget_names(image, &decision.records));
             return decision.map(ControllerResponse::DeleteTopics);
         }
-        DeletionRequest::Undelete { id, name, replaces, now_ms } => undelete(image, *id, name, replaces.then_some(*now_ms)),
+        DeletionRequest::Undelete { id, name, replaces, now_ms } => {
+            topic::check_not_of_standby(name).and_then(|()| undelete(image, *id, name, replaces.then_some(*now_ms)))
+        }
         DeletionRequest::Purge(ids) => {
             let distinct = std::collections::BTreeSet::from_iter(ids);
             Ok(distinct.into_iter().filter_map(|id| image.deleted_topic(*id)).flat_map(|topic| purge(image, topic)).collect())

@@ -77,6 +77,9 @@ pub mod shard_moves;
 #[cfg(test)]
 mod slack_tests;
 mod spread;
+pub mod standby_gate;
+#[cfg(test)]
+mod standby_gate_tests;
 #[cfg(test)]
 mod succession_tests;
 #[doc(hidden)]

@@ -19,6 +19,7 @@ use coreline_metadata::topic_name::{self, CLUSTER_METADATA_TOPIC};
 use coreline_metadata::{ConfigResourceKind, MetadataImage, TopicImage};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::TopicId;
+use coreline_wire::message::standby;
 
 use super::decision::{Decision, Env};
 use super::placement::{self, Replicas};
@@ -58,9 +59,8 @@ pub fn create_topics(
     for topic in topics {
         let result = if duplicates.contains(topic.name.as_str()) {
             Err(duplicate_name())
-        } else if image.standby().is_some() && !validate_only && !is_internal_topic(&topic.name) {
-            // Its command learns the defaults of topics by validations.
-            Err(super::import::standby::refusal())
+        } else if let Err(error) = check_not_of_standby(&topic.name) {
+            Err(error)
         } else {
             create_topic(image, topic, None, &mut taken, env).map(|(created, its_records)| {
                 records.extend(its_records);
@@ -123,6 +123,15 @@ pub(super) fn create_topic(
     let created =
         CreatedTopic { name: topic.name.clone(), id, partitions: count, replication_factor, configs: configs.into_iter().collect() };
     Ok((created, records))
+}
+
+/// Refuses the names of a standby's own topic and its fallbacks. Such a topic on the live site could be neither copied nor locked.
+pub(super) fn check_not_of_standby(name: &str) -> Result<(), ApiError> {
+    let name_as = name.replace('.', "_");
+    if name_as == standby::TOPIC || standby::is_fallback(&name_as) {
+        return Err(ApiError::new(ErrorCode::InvalidTopicException, format!("The name {name} is reserved for standbys.")));
+    }
+    Ok(())
 }
 
 pub(super) fn check_name(image: &MetadataImage, name: &str, taken: &Taken) -> Result<(), ApiError> {
@@ -224,7 +233,6 @@ pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Resul
         TRANSACTION_STATE_TOPIC => refuse(STATE_KEPT),
         SHARE_STATE_TOPIC => refuse(SHARE_KEPT),
         _ if image.shrink_of(topic.id).is_some() => Err(super::import::is_closed(image, topic)),
-        coreline_wire::message::standby::TOPIC if image.standby().is_some() => Err(super::import::standby::refusal()),
         // Its protection is that of the source, where it was lifted before the deletion.
         _ if image.standby().is_some() => Ok(()),
         _ if is_protected(image, name) => refuse(&format!("The topic is protected: {}.", how_to_unprotect(name))),

@@ -236,6 +236,8 @@ pub mod bugs {
         AbortListedPerPack,
         /// The controller begins copies whatever room their targets have, and cancels them only for a full disk.
         RoomIgnored,
+        /// A standby takes the changes of any client.
+        StandbyGateOpen,
     }
 
     thread_local! {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coreline_wire::ids::TopicId;
 use coreline_wire::message::import::Closure;
+use coreline_wire::message::site::Origin;
 use coreline_wire::message::standby::{Cut, Fork, SOURCE, TOPIC};
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,11 @@ pub fn is_of_standby(closure: &Closure) -> bool {
     closure.source.starts_with(SOURCE)
 }
 
+/// Whether a standby that was locked at this time still tells all clients to bootstrap again.
+pub fn sends_away(locked_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(locked_ms).saturating_abs() < SENDS_AWAY_MS
+}
+
 impl MetadataImage {
     /// The closure of [`TOPIC`]; `None` unless the cluster is a standby.
     pub fn standby(&self) -> Option<&Closure> {
@@ -49,6 +55,11 @@ impl MetadataImage {
 
     /// True while a standby may still have clients from its time as the live site.
     pub fn has_just_become_standby(&self, now_ms: i64) -> bool {
-        self.standby().is_some() && now_ms.saturating_sub(self.imports.standby.locked_ms).saturating_abs() < SENDS_AWAY_MS
+        self.standby().is_some() && sends_away(self.imports.standby.locked_ms, now_ms)
+    }
+
+    /// True if a takeover has made this the live site, so its logs may lack batches that producers have sent.
+    pub fn has_taken_over(&self) -> bool {
+        matches!(&self.imports.site.origin, Origin::Promoted(promotion) if !promotion.is_switch)
     }
 }

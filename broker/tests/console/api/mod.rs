@@ -1,7 +1,7 @@
 //! The port `http.listen` of real brokers: schemas, records, rights and bounds. The stock serializers are in `clients/serializers/`.
 
 mod bounds;
-mod caller;
+pub(crate) mod caller;
 mod records;
 mod registry;
 mod rights;

@@ -32,6 +32,7 @@ mod rights;
 mod sasl_clients;
 mod self_test;
 mod server;
+mod standby;
 mod stores;
 mod strangers;
 mod stream;

@@ -176,6 +176,13 @@ impl Remote {
         self.open_with(&self.client_config()?)
     }
 
+    /// The same for a change that a standby refuses, and that has a preview of its own or an error without a message.
+    pub(crate) fn open_live(&self) -> Result<Session, Failure> {
+        let mut session = self.open()?;
+        coreline_reports::standby::refuse(&mut session.cluster)?;
+        Ok(session)
+    }
+
     /// Connects with a client configuration that is read already.
     pub(crate) fn open_with(&self, config: &ClientConfig) -> Result<Session, Failure> {
         if let Some(session) = hosted::session() {

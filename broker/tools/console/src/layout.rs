@@ -7,6 +7,8 @@ use crate::parts::{name, notice};
 use crate::reply::{Reply, Trouble};
 use crate::site::Visit;
 
+const STANDBY: &str = "This is a standby. It has a copy of the live site, so make changes there.";
+
 /// An entry of the navigation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
@@ -104,7 +106,10 @@ impl Page {
                 }
                 #stale .notice.warn role="status" hidden {}
                 @if let Some(done) = done { (done) }
-                #content data-refresh=[self.refresh_ms] data-failed[self.status >= 500] { (self.body) }
+                #content data-refresh=[self.refresh_ms] data-failed[self.status >= 500] {
+                    @if visit.is_on_standby { p #standby .notice.warn { (STANDBY) } }
+                    (self.body)
+                }
             }
         };
         document(self.status, &self.title, &body)

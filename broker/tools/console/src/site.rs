@@ -76,6 +76,7 @@ pub(crate) struct Site {
 pub(crate) struct Link {
     pub(crate) client: Cluster,
     pub(crate) lease: Arc<Lease>,
+    is_on_standby: bool,
 }
 
 /// A request of a known user while it is answered.
@@ -86,6 +87,8 @@ pub(crate) struct Visit<'a> {
     pub(crate) session: &'a Arc<Session>,
     pub(crate) outlet: &'a Outlet,
     pub(crate) offers: Offers,
+    /// As the broker has said when this request got its client.
+    pub(crate) is_on_standby: bool,
     link: Option<Link>,
 }
 
@@ -145,7 +148,16 @@ impl Site {
             return Ok(login::answer(self, request));
         }
         let Some(session) = &request.session else { return Ok(login::ask(request, false)) };
-        let mut visit = Visit { site: self, request, params: &request.params, session, outlet, offers: Offers::default(), link: None };
+        let mut visit = Visit {
+            site: self,
+            request,
+            params: &request.params,
+            session,
+            outlet,
+            offers: Offers::default(),
+            is_on_standby: false,
+            link: None,
+        };
         let mut result = request.check_token(session).and_then(|()| visit.route());
         if let Some(mut link) = visit.link.take() {
             link.client.forget_routes();
@@ -180,8 +192,8 @@ impl Site {
             NoClient::Refused => Trouble::new(401, "The broker has refused this login."),
             NoClient::Unreachable(why) => down(why),
         })?;
-        let user = welcome(caller(&mut client)?)?;
-        Ok((Link { client, lease }, user))
+        let caller = caller(&mut client)?;
+        Ok((Link { client, lease, is_on_standby: caller.is_on_standby }, welcome(caller)?))
     }
 
     /// The broker closes the connections of a deleted user, so a client that has rested is asked first.
@@ -192,6 +204,7 @@ impl Site {
         if let Some((_, _, mut link)) = rested
             && let Ok(caller) = caller(&mut link.client)
         {
+            link.is_on_standby = caller.is_on_standby;
             return welcome(caller).map(|_| link);
         }
         Ok(self.connect(&session.login)?.0)
@@ -231,7 +244,9 @@ impl Visit<'_> {
     }
 
     pub(crate) fn take_link(&mut self) -> Result<Link, Trouble> {
-        self.link.take().map_or_else(|| self.site.link(self.session), Ok)
+        let link = self.link.take().map_or_else(|| self.site.link(self.session), Ok)?;
+        self.is_on_standby = link.is_on_standby;
+        Ok(link)
     }
 
     /// The user's client.

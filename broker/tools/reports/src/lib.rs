@@ -5,7 +5,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `embed/` | the connections of the console's users, and the commands that it runs |
-//! | `cluster/`, `group/`, `tier/`, `clients`, `explain`, `latency`, `quota`, `rights`, `topic`, `user` | the requests and rows of one subject |
+//! | `cluster/`, `group/`, `tier/`, `clients`, `explain`, `latency`, `quota`, `rights`, `standby`, `topic`, `user` | the requests and rows of one subject |
 //! | `decode/`, `record_json` | records with a schema, integers and internal topics as JSON, and back |
 //! | `schema/` | schemas and exports of registries in files |
 //! | `moment`, `range`, `coding` | parsing and printing of times, offsets and bytes |
@@ -32,6 +32,7 @@ pub mod receipt;
 pub mod record_json;
 pub mod rights;
 pub mod schema;
+pub mod standby;
 pub mod tier;
 pub mod topic;
 pub mod user;

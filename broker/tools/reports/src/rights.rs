@@ -104,7 +104,11 @@ pub fn is_administrator(cluster: &mut Cluster) -> bool {
 
 /// Who the broker takes this client for. Fails at once if the broker has closed the connection.
 pub fn caller(cluster: &mut Cluster) -> Result<Caller, Failure> {
-    let answer = cluster.call(&To::Any, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()))?;
+    caller_at(cluster, &To::Any)
+}
+
+pub(crate) fn caller_at(cluster: &mut Cluster, to: &To) -> Result<Caller, Failure> {
+    let answer = cluster.call(to, |_| DescribeClusterRequest::default().with_unknown_tagged_field(TAG, ASK_CALLER.into()))?;
     let caller = answer.unknown_tagged_fields.get(&TAG).and_then(|json| serde_json::from_slice(json).ok());
     caller.ok_or_else(|| Failure::Failed("the node that answers runs a release without a console".into()))
 }

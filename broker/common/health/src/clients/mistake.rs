@@ -53,7 +53,9 @@ pub(super) fn kinds(client: &Client) -> impl Iterator<Item = MistakeKind> {
         (MistakeKind::EndlessRetries, recent.errors >= 10 && failing_ms(client) >= 10_000),
         (MistakeKind::OverQuota, recent.throttle_ms > 0),
     ];
-    found.into_iter().filter_map(|(kind, is_found)| is_found.then_some(kind))
+    // Nobody can follow advice about the commands that copy a cluster.
+    let is_own = client.client_id == coreline_wire::message::import::CLIENT_ID;
+    found.into_iter().filter_map(move |(kind, is_found)| (is_found && !is_own).then_some(kind))
 }
 
 fn failing_ms(client: &Client) -> i64 {

@@ -71,6 +71,9 @@ pub struct Caller {
     /// An ACL or `super.users` lets it change ACLs, whatever the mode.
     #[serde(default)]
     pub is_administrator: bool,
+    /// The cluster that it has reached is a standby.
+    #[serde(default)]
+    pub is_on_standby: bool,
 }
 
 /// The content of [`TAG`] in a response, as JSON.

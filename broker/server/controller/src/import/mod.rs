@@ -20,7 +20,7 @@ use coreline_wire::message::standby::TOPIC;
 
 use super::decision::{Decision, Env};
 use super::topic::{self, Taken};
-use super::{partitions, placement, producer_id};
+use super::{partitions, placement, producer_id, standby_gate};
 use crate::api::{ApiError, NewPartitions, NewTopic};
 
 /// A partition's leader epoch is put this far above its source's, and again when half of that is used up. Clients stop at a lower one.
@@ -95,7 +95,7 @@ pub(super) fn is_closed(image: &MetadataImage, topic: &TopicImage) -> ApiError {
     let name = image.public_name(topic);
     let why = match image.shrink_of(topic.id) {
         Some(_) => format!("Topic '{name}' is being shrunk: finish that, or run `coreline topic shrink {name} --cancel`."),
-        None if image.standby().is_some() => return standby::refusal(),
+        None if image.standby().is_some() => return standby_gate::refusal(),
         None => format!("Topic '{name}' is being imported from {}.", image.closure(topic.id).map_or("", |closure| &closure.source)),
     };
     ApiError::new(ErrorCode::PolicyViolation, why)
@@ -158,6 +158,9 @@ impl Draft {
 
     fn begin_topic(&mut self, new: &import::NewTopic, closure: &Closure, env: &mut Env<'_>) -> Outcome<TopicId> {
         let partitions = i32::try_from(new.leader_epochs.len()).map_err(|_| topic::too_many_partitions())?;
+        if !coreline_metadata::standby::is_of_standby(closure) {
+            topic::check_not_of_standby(&new.name)?;
+        }
         let exists = |why: String| refuse(ErrorCode::TopicAlreadyExists, why);
         let id = match self.image.topic_id(&new.name).map(|id| (id, self.image.closure(id).cloned())) {
             _ if is_internal_topic(&new.name) => return refuse(ErrorCode::InvalidTopicException, "It is internal."),
@@ -314,7 +317,7 @@ impl Draft {
     fn cancel(&mut self, run: Run, id: TopicId) -> Outcome<()> {
         let Some(topic) = self.image.live_topic(id) else { return Ok(()) };
         match self.held(run, id)?.purpose {
-            _ if self.image.standby().is_some() && &*topic.name == TOPIC => return Err(standby::refusal()),
+            _ if self.image.standby().is_some() && &*topic.name == TOPIC => return Err(standby_gate::refusal()),
             Purpose::Import { .. } | Purpose::Handover => self.extend([MetadataRecord::RemoveTopic { id: id.0 }]),
             Purpose::ShrinkFrom(old) if self.image.is_hidden(topic) => self.add(ImportRecord::Open(old)),
             Purpose::ShrinkFrom(_) => {

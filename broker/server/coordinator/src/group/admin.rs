@@ -89,15 +89,17 @@ impl Slot {
 
     /// Deletes offsets that no member uses.
     pub(super) fn delete_offsets(&mut self, ctx: &mut Context<'_>, token: Token, request: OffsetDelete) {
+        // On a standby only its commands get here, and members use no offsets.
+        let is_copy = ctx.cluster.is_standby();
         let error = match self.groups.get(request.group_id.as_str()) {
             None => ErrorCode::GroupIdNotFound,
-            Some(Group::Classic(group)) => group.validate_offset_delete(),
+            Some(Group::Classic(group)) if !is_copy => group.validate_offset_delete(),
             Some(_) => ErrorCode::None,
         };
         if !error.is_ok() {
             return ctx.answer(token, GroupResponse::DeletedOffsets(OffsetDeleteAnswer { error, topics: Vec::new() }));
         }
-        let subscribed = |topic: &str| self.is_subscribed(&request.group_id, topic);
+        let subscribed = |topic: &str| !is_copy && self.is_subscribed(&request.group_id, topic);
         let outcome = |topic: &str| if subscribed(topic) { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
         let topics = request.topics.into_iter().map(|(topic, partitions)| {
             let error = outcome(&topic);

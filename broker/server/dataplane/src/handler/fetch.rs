@@ -368,7 +368,7 @@ fn throttled(shard: &Shard, ctx: &RequestContext, rows: &[Row]) -> bool {
     let worked_ms = if worked_ns > 0 { shard.quotas.worked(ctx.quota_client(), worked_ns) } else { 0 };
     // What is not sent does not count.
     let bytes = if worked_ms > 0 { 0 } else { rows.iter().map(|row| row.fetched.bytes).sum() };
-    let fetched = shard.quotas.fetched(ctx.quota_client(), bytes);
+    let fetched = shard.quotas.fetched(shard.fetching_client(ctx), bytes);
     ctx.track.throttle(fetched.throttle_ms.max(worked_ms));
     fetched.withheld || worked_ms > 0
 }

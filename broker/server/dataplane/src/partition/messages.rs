@@ -319,6 +319,11 @@ pub struct EpochFound {
     pub end_offset: Offset,
 }
 
+impl EpochFound {
+    /// The end that comes with the error for an epoch which is still being copied.
+    pub const OPEN_END: Offset = Offset::MAX;
+}
+
 /// What became of a DeleteRecords part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordsDeleted {

@@ -102,6 +102,10 @@ pub struct PartitionConfig {
     pub(crate) bounds: Option<Arc<coreline_metadata::standby::Bounds>>,
     /// Set if the topic was ever deleted.
     pub(crate) past: Option<Arc<Past>>,
+    /// A producer may have sent batches that the log lacks: the topic was deleted once, or is a copy that a takeover has opened.
+    pub(crate) may_lack_batches: bool,
+    /// The last of these.
+    pub(crate) is_taken_over: bool,
     /// Set if the topic validates the schema ids of records.
     pub schemas: Option<append::schema_check::SchemaRules>,
     /// Set if the topic has a tier.
@@ -118,6 +122,9 @@ impl PartitionConfig {
     /// Derives the configuration from the effective settings of a topic.
     pub fn of_topic(config: &Config, image: &MetadataImage, topic: &str) -> PartitionConfig {
         let settings = effective::topic_settings(config, image, topic);
+        let bounds = image.topic_id(topic).and_then(|id| image.imports.standby.bounds.get(&id)).cloned();
+        let past = image.topic_id(topic).and_then(|id| image.past(id)).cloned();
+        let is_taken_over = image.has_taken_over() && bounds.as_ref().is_some_and(|bounds| !bounds.forks.is_empty());
         // The value `producer` is not a codec and gives `None`.
         let compression = Compression::from_name(&settings.compression_type);
         let mut log = LogConfig {
@@ -150,8 +157,10 @@ impl PartitionConfig {
             log,
             tier,
             closed,
-            bounds: image.topic_id(topic).and_then(|id| image.imports.standby.bounds.get(&id)).cloned(),
-            past: image.topic_id(topic).and_then(|id| image.past(id)).cloned(),
+            bounds,
+            may_lack_batches: past.is_some() || is_taken_over,
+            is_taken_over,
+            past,
             schemas: append::schema_check::SchemaRules::of(&settings),
             min_insync_replicas: settings.min_insync_replicas,
             racks: RackRules::of(image, topic),

@@ -13,6 +13,7 @@ use coreline_storage::log::producer_state::ActiveProducer;
 use coreline_storage::{StorageError, StoreStats};
 use coreline_wire::error_code::ErrorCode;
 use coreline_wire::ids::{LeaderEpoch, Offset};
+use coreline_wire::message::standby::Room;
 use coreline_wire::{TopicId, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
@@ -72,6 +73,8 @@ pub trait Partitions<R> {
     fn stamp(&self, position: u64) -> LocalBoxFuture<'_, Result<(), StorageError>>;
     /// See [`coreline_storage::disks::Stores::keep_batches`].
     fn keep<'a>(&'a self, topic: &'a str, tail: Tail, batches: &'a [u8], bytes_max: u64) -> LocalBoxFuture<'a, Result<(), KeepError>>;
+    /// What `keep` can add within this bound.
+    fn room_to_keep(&self, bytes_max: u64) -> LocalBoxFuture<'_, Result<Room, StorageError>>;
     /// Counts the partitions that this node leads and that acknowledge nothing within `limit`, although they have enough replicas in sync.
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize>;
     /// Has the watches of consumers look at their partitions again. Called once a second.
@@ -196,6 +199,10 @@ impl<D: Disk, R: From<PartitionReply> + 'static> Partitions<R> for PartitionMana
 
     fn keep<'a>(&'a self, topic: &'a str, tail: Tail, batches: &'a [u8], bytes_max: u64) -> LocalBoxFuture<'a, Result<(), KeepError>> {
         Box::pin(self.stores().keep_batches(topic, tail, batches, bytes_max))
+    }
+
+    fn room_to_keep(&self, bytes_max: u64) -> LocalBoxFuture<'_, Result<Room, StorageError>> {
+        Box::pin(self.stores().room_to_keep(bytes_max))
     }
 
     fn stalled(&self, limit: Duration) -> LocalBoxFuture<'_, usize> {

@@ -27,6 +27,7 @@ pub struct Resolved {
     generation: u64,
     client_id: Option<Rc<str>>,
     bounds: [Bound; QuotaKey::ALL.len()],
+    is_importer: bool,
 }
 
 /// The cache of a connection.
@@ -41,6 +42,8 @@ pub struct QuotaClient<'a> {
     pub client_id: Option<&'a Rc<str>>,
     /// What its connection keeps.
     pub kept: &'a ResolvedCell,
+    /// It copies the whole cluster, so the default quotas of consumers do not bind it. Counts only for the bytes of a fetch.
+    pub is_importer: bool,
 }
 
 /// One shard's view of the quotas.
@@ -98,17 +101,19 @@ impl ShardQuotas {
         if !self.active.get() {
             return None;
         }
-        let QuotaClient { user, client_id, kept } = client;
+        let QuotaClient { user, client_id, kept, is_importer } = client;
         let mut kept = kept.borrow_mut();
         let generation = self.generation.get();
         let right = kept.as_ref().is_some_and(|kept| kept.generation == generation && kept.client_id.as_ref() == client_id);
+        let right = right && (key != QuotaKey::ConsumerByteRate || kept.as_ref().is_some_and(|kept| kept.is_importer == is_importer));
         if !right {
             let table = self.table.borrow();
             let bounds = QuotaKey::ALL.map(|key| {
-                let (bucket, bound) = table.find(key, user, client_id.map_or("", |id| id))?;
+                let (bucket, bound) =
+                    table.find_among(key, user, client_id.map_or("", |id| id), !is_importer || key != QuotaKey::ConsumerByteRate)?;
                 Some((self.registry.bucket(bucket, now_ms), bound))
             });
-            *kept = Some(Box::new(Resolved { generation, client_id: client_id.cloned(), bounds }));
+            *kept = Some(Box::new(Resolved { generation, client_id: client_id.cloned(), bounds, is_importer }));
         }
         let bound = kept.as_ref()?.bounds[key as usize].clone();
         if let Some((bucket, _)) = &bound {
@@ -271,7 +276,7 @@ mod tests {
     const USER: &str = "u";
 
     fn client<'a>(kept: &'a ResolvedCell, client_id: Option<&'a Rc<str>>) -> QuotaClient<'a> {
-        QuotaClient { user: USER, client_id, kept }
+        QuotaClient { user: USER, client_id, kept, is_importer: false }
     }
 
     /// Two shards of one process. The window is so long that no part ends within a test.
@@ -314,7 +319,7 @@ mod tests {
         let again = shard.fetched(client(&cell, None), 1_000_000_000);
         assert!(again.throttle_ms > 0 && again.withheld, "{again:?}");
         let other = ResolvedCell::default();
-        let other = QuotaClient { user: "v", client_id: None, kept: &other };
+        let other = QuotaClient { user: "v", client_id: None, kept: &other, is_importer: false };
         assert_eq!(shard.fetched(other, 1_000_000_000), Fetched::default(), "another user is not bound");
         let nothing = shard.fetched(client(&cell, None), 0);
         assert_eq!(nothing.throttle_ms.min(THROTTLED), first.throttle_ms.min(THROTTLED), "what was withheld did not count");

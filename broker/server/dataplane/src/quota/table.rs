@@ -54,6 +54,11 @@ impl QuotaTable {
     /// The quota for this user and client id: the first one set for user and client, user and any client, user, any user and client, any
     /// user and any client, any user, client, any client. Diverges: clients without a client id use the default of client ids.
     pub fn find(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<(BucketKey, f64)> {
+        self.find_among(key, user, client_id, true)
+    }
+
+    /// Without `defaults`, only a quota counts that names the user or the client id.
+    pub(crate) fn find_among(&self, key: QuotaKey, user: &str, client_id: &str, defaults: bool) -> Option<(BucketKey, f64)> {
         use QuotaEntityType::{ClientId, User};
         if !self.has(key) {
             return None;
@@ -70,7 +75,7 @@ impl QuotaTable {
             &[client_part],
             &[any_client],
         ];
-        order.into_iter().find_map(|parts| {
+        order.into_iter().filter(|parts| defaults || parts.iter().any(|(_, name)| name.is_some())).find_map(|parts| {
             let entity = QuotaEntity::of(parts.iter().copied());
             let bound = *self.quotas.get(&entity)?.get(key.name())?;
             let named = |kind, name: &str| (!entity.lacks(kind)).then(|| Arc::from(name));

@@ -58,6 +58,10 @@ impl Origin for RequestContext {
     fn member(&self) -> Option<Principal> {
         self.connection.member.borrow().clone()
     }
+
+    fn claims_to_import(&self) -> bool {
+        self.client_id.as_deref() == Some(coreline_wire::message::import::CLIENT_ID)
+    }
 }
 
 impl RequestContext {
@@ -96,7 +100,12 @@ impl RequestContext {
     /// The client as quotas see it.
     pub fn quota_client(&self) -> QuotaClient<'_> {
         let connection = &*self.connection;
-        QuotaClient { user: connection.principal().name(), client_id: self.client_id.as_ref(), kept: &connection.quotas }
+        QuotaClient {
+            user: connection.principal().name(),
+            client_id: self.client_id.as_ref(),
+            kept: &connection.quotas,
+            is_importer: false,
+        }
     }
 
     /// Waits out a delay planted in the stage just ended, see `runtime/planted_delay.rs`.

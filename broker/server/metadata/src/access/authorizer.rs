@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use coreline_wire::acl::{Acl, AclIndex, Asker, Defaults, Member, Operation, Reach, ResourceType, Verdict};
+use coreline_wire::api::ApiKey;
 use serde::{Deserialize, Serialize};
 
 use super::{Origin, Principal, Who};
@@ -50,12 +51,14 @@ pub struct Authorizer {
     /// This node's settings.
     pub policy: Arc<Policy>,
     acls: Arc<AclIndex>,
+    pub(super) is_of_standby: bool,
 }
 
 impl Authorizer {
     /// The authorizer for one image.
     pub fn new(policy: Arc<Policy>, image: &MetadataImage) -> Authorizer {
-        Authorizer { mode: Mode::stored(image).or(policy.given).unwrap_or_default(), policy, acls: Arc::clone(&image.security.acls) }
+        let mode = Mode::stored(image).or(policy.given).unwrap_or_default();
+        Authorizer { mode, policy, acls: Arc::clone(&image.security.acls), is_of_standby: image.standby().is_some() }
     }
 
     /// What the rules say, whatever the mode.
@@ -90,7 +93,7 @@ pub struct Caller {
     pub address: IpAddr,
     /// The listener that it came in by.
     pub listener: String,
-    /// Key of the API that it has called.
+    /// Key of the API that it has called. The controller gets that of ImportControl for all requests of the commands which import.
     pub api_key: i16,
 }
 
@@ -100,6 +103,11 @@ impl Caller {
         let Who { principal, address, listener } = ctx.who();
         let principal = ctx.member().unwrap_or_else(|| principal.clone());
         Caller { principal, address, listener: listener.to_owned(), api_key: ctx.api_key() }
+    }
+
+    /// Whether it is one of the commands which import.
+    pub fn is_importer(&self) -> bool {
+        self.api_key == ApiKey::ImportControl.code()
     }
 }
 

@@ -28,6 +28,8 @@ pub struct Gate<'a, W> {
     api_key: i16,
     row: Row,
     is_quiet: bool,
+    /// The cluster is a standby, and the client says that it is one of its commands.
+    claims_standby: bool,
     witness: PhantomData<W>,
 }
 
@@ -38,18 +40,21 @@ impl<'a, W: Witness> Gate<'a, W> {
     /// The gate of a request.
     pub fn new(authorizer: Rc<Authorizer>, ctx: &'a impl Origin) -> Gate<'a, W> {
         let Who { principal, address, listener } = ctx.who();
-        Gate { member: ctx.member(), ..Gate::of(authorizer, principal, address, listener, ctx.api_key()) }
+        let claims_standby = authorizer.is_of_standby && ctx.claims_to_import();
+        Gate { member: ctx.member(), claims_standby, ..Gate::of(authorizer, principal, address, listener, ctx.api_key()) }
     }
 
     /// The gate of a request that was passed on.
     pub fn of_caller(authorizer: Authorizer, caller: &'a Caller) -> Gate<'a, W> {
-        Gate::of(Rc::new(authorizer), &caller.principal, caller.address, &caller.listener, caller.api_key)
+        let claims_standby = authorizer.is_of_standby && caller.is_importer();
+        Gate { claims_standby, ..Gate::of(Rc::new(authorizer), &caller.principal, caller.address, &caller.listener, caller.api_key) }
     }
 
     /// The gate of a client that calls this API.
     pub fn of(authorizer: Rc<Authorizer>, principal: &'a Principal, address: IpAddr, listener: &'a str, api_key: i16) -> Gate<'a, W> {
         let row = ApiKey::from_code(api_key).map_or(UNKNOWN, row);
-        Gate { authorizer, who: Who { principal, address, listener }, member: None, api_key, row, is_quiet: false, witness: PhantomData }
+        let who = Who { principal, address, listener };
+        Gate { authorizer, who, member: None, api_key, row, is_quiet: false, claims_standby: false, witness: PhantomData }
     }
 
     /// The same with the row of another API, for a request that also does that one's work.
@@ -185,7 +190,7 @@ impl<'a, W: Witness> Gate<'a, W> {
 
     /// Whether the client may know that a resource exists. Nothing is logged.
     pub fn sees(&self, resource: ResourceType, name: &str) -> bool {
-        self.authorizer.lets(self.principal(), self.who.address, Operation::Describe, resource, name)
+        self.lets(Operation::Describe, resource, name)
     }
 
     /// Whether a rule expressly denies that. It then hides a name also where Kafka asks only for a right on the cluster.
@@ -195,7 +200,7 @@ impl<'a, W: Witness> Gate<'a, W> {
 
     /// Kafka's "authorized operations": one bit for each operation that the client may do on a resource.
     pub fn operations(&self, resource: ResourceType, name: &str) -> i32 {
-        let lets = |operation: &&Operation| self.authorizer.lets(self.principal(), self.who.address, **operation, resource, name);
+        let lets = |operation: &&Operation| self.lets(**operation, resource, name);
         resource.operations().iter().filter(lets).fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
@@ -224,7 +229,23 @@ impl<'a, W: Witness> Gate<'a, W> {
     }
 
     fn decide(&self, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
-        self.authorizer.decide(self.principal(), self.who.address, operation, resource, name)
+        let decide = |operation, resource, name| self.authorizer.decide(self.principal(), self.who.address, operation, resource, name);
+        match decide(operation, resource, name) {
+            // A standby has the denials of its source, and nobody can remove them there. They must not prevent a takeover.
+            denial @ Verdict::Rule(_)
+                if self.claims_standby
+                    && !denial.allows()
+                    && matches!(resource, ResourceType::Topic | ResourceType::Group | ResourceType::TransactionalId)
+                    && decide(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME).allows() =>
+            {
+                Verdict::SuperUser
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn lets(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        !self.is_on() || self.decide(operation, resource, name).allows()
     }
 
     fn check(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {

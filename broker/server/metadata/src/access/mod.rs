@@ -48,6 +48,8 @@ pub trait Origin {
     fn member(&self) -> Option<Principal> {
         None
     }
+    /// Whether its client id is that of the commands which import. That alone gives no right.
+    fn claims_to_import(&self) -> bool;
 }
 
 /// Is told of refusals.

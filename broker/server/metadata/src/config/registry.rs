@@ -52,6 +52,12 @@ pub fn extends_a_key(name: &str) -> bool {
     BROKER_KEYS.iter().any(|key| name.strip_prefix(key.name).is_some_and(|rest| rest.starts_with('.')))
 }
 
+/// Whether topics inherit this broker key.
+pub fn is_default_of_topics(name: &str) -> bool {
+    let in_other_units = ["log.retention.hours", "log.retention.minutes", "log.roll.hours", "log.roll.jitter.hours"];
+    in_other_units.contains(&name) || TOPIC_KEYS.iter().any(|key| key.synonym() == Some(name))
+}
+
 /// The error for an unknown broker key, with a suggestion.
 pub(crate) fn unknown_broker_key(name: &str) -> String {
     if let Some(broker) = topic_key(name).and_then(Key::synonym) {

@@ -152,13 +152,13 @@ pub(crate) fn run(args: &Invocation<AclCommand, LocalRemote>) -> Result<(), Fail
         }
         AclCommand::Add { selection, dry_run, force } => {
             selection.check()?;
-            add(&mut open()?, selection, *dry_run, *force)
+            add(&mut args.remote.remote().open_live()?, selection, *dry_run, *force)
         }
         AclCommand::Remove { selection, all, execute, force } => {
             if !all {
                 selection.check()?;
             }
-            remove(&mut open()?, selection, *all, *execute, *force)
+            remove(&mut args.remote.remote().open_live()?, selection, *all, *execute, *force)
         }
         AclCommand::Check { user, operation, resource, name, host, member_of } => {
             let name = match (resource, name) {
@@ -174,7 +174,7 @@ pub(crate) fn run(args: &Invocation<AclCommand, LocalRemote>) -> Result<(), Fail
             let mode = Rules::settings(&mut session.cluster)?.mode;
             print_mode(&mut session.out, &mode)
         }
-        AclCommand::Mode { mode: Some(mode), dry_run, force } => switch(&mut open()?, *mode, *dry_run, *force),
+        AclCommand::Mode { mode: Some(mode), dry_run, force } => switch(&mut args.remote.remote().open_live()?, *mode, *dry_run, *force),
     }
 }
 

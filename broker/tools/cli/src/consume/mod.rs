@@ -211,6 +211,13 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<(), Failure> {
     let rules = args.decode.rules(is_printed)?;
     let membership = group.map(|group| group::terms(group, args.instance.as_deref(), args.no_commit, &config)).transpose()?;
     let mut session = args.remote.open_with(&config)?;
+    if let Some(group) = group
+        && coreline_reports::standby::is_standby(&mut session.cluster)
+        && (args.share || !args.no_commit || !session.cluster.committed(group).unwrap_or_default().is_empty())
+    {
+        let why = "This cluster is a standby, where no group commits and those of the live site get no records: leave out -g, or use the live site.";
+        return Err(Failure::Failed(why.into()));
+    }
     session.catch_interrupts()?;
     plan.topics = topics(&mut session, &patterns)?;
     let writer = match form {

@@ -151,20 +151,20 @@ pub(crate) fn run(args: &Invocation<GroupCommand>) -> Result<(), Failure> {
                 true => delete.groups.iter().map(|name| Pattern::name(name)).collect::<Result<_, _>>()?,
                 false => Pattern::parse_all(&delete.groups, delete.regex)?,
             };
-            self::delete(&mut args.remote.open()?, delete, &patterns)
+            self::delete(&mut args.remote.open_live()?, delete, &patterns)
         }
         GroupCommand::Reset(reset) => {
             let target = match (&reset.to, reset.shift, &reset.from_file) {
                 (Some(to), _, _) => Target::Point(point(to)?),
                 (None, Some(by), _) => Target::Shift(by),
                 (None, None, Some(path)) => {
-                    let (file, mut session) = (offsets_of(path, &reset.group)?, args.remote.open()?);
+                    let (file, mut session) = (offsets_of(path, &reset.group)?, args.remote.open_live()?);
                     let target = Target::Offsets(file.checked(&mut session.cluster)?);
                     return reset::run(&mut session, reset, &target);
                 }
                 (None, None, None) => return Err(Failure::Usage("no new offset given; use --to, --shift or --from-file".into())),
             };
-            reset::run(&mut args.remote.open()?, reset, &target)
+            reset::run(&mut args.remote.open_live()?, reset, &target)
         }
     }
 }

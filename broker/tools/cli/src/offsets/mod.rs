@@ -90,7 +90,7 @@ pub(crate) fn run(args: &Invocation<OffsetsCommand>) -> Result<(), Failure> {
         }
         OffsetsCommand::Commit { group, offsets } => {
             let offsets = offsets.iter().map(|o| parse_commit(o)).collect::<Result<BTreeMap<_, _>, _>>()?;
-            let mut session = args.remote.open()?;
+            let mut session = args.remote.open_live()?;
             // Brokers accept commits for partitions that do not exist.
             let names: std::collections::BTreeSet<String> = offsets.keys().map(|(topic, _)| topic.clone()).collect();
             for topic in session.cluster.topics(&names.into_iter().collect::<Vec<_>>(), false)? {
@@ -105,7 +105,7 @@ pub(crate) fn run(args: &Invocation<OffsetsCommand>) -> Result<(), Failure> {
         }
         OffsetsCommand::Delete { group, topics } => {
             let asked = topics.iter().map(|spec| selection(spec)).collect::<Result<Vec<_>, _>>()?;
-            delete(&mut args.remote.open()?, group, &asked)
+            delete(&mut args.remote.open_live()?, group, &asked)
         }
     }
 }

@@ -265,6 +265,7 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<(), Failure> {
         }
     };
     let mut session = args.remote.open_with(&config)?;
+    coreline_reports::standby::refuse(&mut session.cluster)?;
     let encoders = args.encode.encoders(&session.cluster, &config)?;
     let mut sender = Sender::new(&mut session, target, base, producing, encoders)?;
     let result = match input {

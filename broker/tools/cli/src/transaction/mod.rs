@@ -89,7 +89,7 @@ pub(crate) fn run(args: &Invocation<TransactionCommand>) -> Result<(), Failure> 
             let patterns = Pattern::parse_all(ids, *regex)?;
             show::describe(&mut args.remote.open()?, &patterns)
         }
-        TransactionCommand::Abort(abort) if abort.hanging => abort_hanging(&mut args.remote.open()?, abort),
+        TransactionCommand::Abort(abort) if abort.hanging => abort_hanging(&mut args.remote.open_live()?, abort),
         TransactionCommand::Abort(abort) => {
             let names = abort.ids.iter().map(|id| Pattern::name(id)).collect::<Result<Vec<_>, _>>()?;
             abort_by_id(&mut args.remote.open()?, &names, abort.execute)

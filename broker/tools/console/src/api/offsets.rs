@@ -26,6 +26,7 @@ pub(super) fn read(call: &mut Call<'_>, group: &str) -> Result<Answer, Refusal> 
 
 pub(super) fn commit(call: &mut Call<'_>, group: &str) -> Result<Answer, Refusal> {
     let offsets = parse(&call.request.body)?;
+    call.refuse_on_standby()?;
     // Kafka would commit the other offsets of a request that names an unknown partition.
     offsets.keys().try_for_each(|partition| topics::check_partition(call.cluster, partition))?;
     match call.cluster.commit(group, &offsets) {

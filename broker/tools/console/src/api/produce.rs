@@ -25,6 +25,10 @@ const SAMPLED_TOPICS_MAX: usize = 256;
 pub(super) type Spreads = VecDeque<(Instant, String, Spread)>;
 
 pub(super) fn answer(call: &mut Call<'_>, name: &str, of_path: Option<i32>) -> Result<Answer, Refusal> {
+    // A request that has failed leaves no producer, so only the first one and those after a failure pay for this question.
+    if call.producer.is_none() {
+        call.refuse_on_standby()?;
+    }
     let body = &call.request.body;
     let posted = Posted::parse(body)?;
     let items: usize = posted.envelopes.iter().map(|envelope| 1 + envelope.headers.len()).sum();

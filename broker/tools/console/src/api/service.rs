@@ -76,6 +76,12 @@ pub(super) struct Call<'a> {
 }
 
 impl Call<'_> {
+    /// Brokers refuse records and commits there with errors that only make a client try again.
+    pub(super) fn refuse_on_standby(&mut self) -> Result<(), Refusal> {
+        let is_standby = coreline_reports::standby::is_standby(self.cluster);
+        if is_standby { Err(Refusal::new(503, coreline_wire::message::standby::REFUSAL)) } else { Ok(()) }
+    }
+
     /// Makes sure that the request may hold this much in all.
     pub(super) fn hold(&self, bytes: usize) -> Result<(), Refusal> {
         if self.request.lease.admit(bytes) { Ok(()) } else { Err(Refusal::no_memory()) }

@@ -17,7 +17,7 @@ const HEADER_BYTES: usize = 160;
 pub(super) fn run(visit: &mut Visit<'_>, words: &[String]) -> Result<Ran, Trouble> {
     let at = record::named(visit)?;
     // The client's own lease, because the response is gone before the sending begins.
-    let Link { mut client, lease } = visit.take_link()?;
+    let Link { mut client, lease, .. } = visit.take_link()?;
     let mut copied = None;
     reader::one(&mut client, &at, &mut |record| {
         if !lease.admit(cost(record)?) {

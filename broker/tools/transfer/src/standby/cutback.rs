@@ -2,14 +2,14 @@
 //!
 //! The command reads them as any client does, so also from the tier, and one node writes all files. So one command there sends them again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coreline_client::batches::Position;
 use coreline_client::world;
 use coreline_client::{ClientError, Cluster, Partition, named};
 use coreline_reports::receipt;
-use coreline_text::figures::count;
+use coreline_text::figures::{count, show_bytes};
 use coreline_wire::message::import::{ClosedTopic, Control, Run};
 use coreline_wire::message::standby::{Cut, Request, TailKind};
 use coreline_wire::record::batch::HEADER_BYTES;
@@ -24,6 +24,8 @@ use crate::{pause, topics};
 
 /// A file ends with the batch that takes it beyond this size. So a command that is run again makes the same files.
 const FILE_BYTES: usize = 4 << 20;
+/// What the node writes before the batches of a file, beside the name of their topic.
+const FIRST_LINE_BYTES: usize = 17;
 /// Most bytes of a batch when it is unpacked.
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 /// Most partitions that get a line of their own.
@@ -55,8 +57,13 @@ impl Cutback {
         header.next_offset() > self.missing_from || header.attributes.is_transactional() && is_aborted
     }
 
-    /// Returns the number of records.
-    fn keep(&self, standby: &mut Cluster, node: i32, kind: TailKind) -> Result<u64, ClientError> {
+    /// Passes each file of one kind to `take`, until that returns false. Returns the number of records.
+    fn files(
+        &self,
+        standby: &mut Cluster,
+        kind: TailKind,
+        mut take: impl FnMut(&mut Cluster, Vec<u8>) -> Result<bool, ClientError>,
+    ) -> Result<u64, ClientError> {
         let (from, end) = match kind {
             TailKind::Doubtful => (self.cut.offset, self.missing_from),
             _ if kind == self.kind => (self.aborted.values().copied().fold(self.missing_from, i64::min), self.end),
@@ -72,10 +79,8 @@ impl Cutback {
                 records += if header.attributes.is_control() { 0 } else { kept as u64 };
             }
             // Markers alone are no loss.
-            if (file.len() >= FILE_BYTES || batch.is_none() && !file.is_empty()) && records > 0 {
-                standby.keep_batches(node, self.address, kind, std::mem::take(&mut file).into())?;
-            }
-            if batch.is_none() {
+            let is_whole = (file.len() >= FILE_BYTES || batch.is_none() && !file.is_empty()) && records > 0;
+            if is_whole && !take(standby, std::mem::take(&mut file))? || batch.is_none() {
                 return Ok(records);
             }
         }
@@ -115,16 +120,57 @@ pub(super) fn lines(all: &[Cutback]) -> Vec<String> {
     all.iter().take(LINES_MAX).map(line).chain(more).collect()
 }
 
+/// The node that writes the files, and the name of its folder.
+fn keeper(standby: &mut Cluster) -> Outcome<(i32, String)> {
+    match topics::all(standby).on_target()?.brokers.first() {
+        Some(keeper) => Ok((keeper.id, format!("lost/tails/ of node {} ({})", keeper.id, keeper.host))),
+        None => Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target(),
+    }
+}
+
+/// Refuses if the records do not fit into `lost/tails/`, and returns a line for the plan otherwise. It reads them, as far as they fit.
+pub(super) fn check_room(site: &mut Cluster, all: &[Cutback]) -> Outcome<Option<String>> {
+    if all.is_empty() {
+        return Ok(None);
+    }
+    let (node, place) = keeper(site)?;
+    let Some(room) = site.room_to_keep(node).on_target()? else {
+        return Ok(Some(format!("warning: cannot tell whether {place} has room, until all nodes of this site are upgraded")));
+    };
+    let (room_bytes, remedy) = match room.free_bytes.filter(|free| *free < room.allowed_bytes) {
+        Some(free) => (free, "free space on that node's disk"),
+        None => (room.allowed_bytes, "raise log.dir.lost.max.bytes there"),
+    };
+    let (mut bytes, shown) = (0, |bytes: u64| show_bytes(i64::try_from(bytes).unwrap_or(i64::MAX)));
+    for (one, kind) in all.iter().flat_map(|one| TailKind::ALL.map(|kind| (one, kind))) {
+        let add = |_: &mut Cluster, file: Vec<u8>| {
+            bytes += (FIRST_LINE_BYTES + one.partition.0.len() + file.len()) as u64;
+            Ok(bytes <= room_bytes)
+        };
+        one.files(site, kind, add).on_target()?;
+        if bytes > room_bytes {
+            let topics = Vec::from_iter(BTreeSet::from_iter(all.iter().map(|one| &one.partition.0)));
+            return Err(crate::refusal(format!(
+                "{place} has room for {}, and the records that the live site lacks take at least {}, in {}: {remedy}",
+                shown(room_bytes),
+                shown(bytes),
+                crate::some_of(&topics)
+            ))
+            .into());
+        }
+    }
+    Ok(Some(format!("those records take {}, and {place} has room for {}", shown(bytes), shown(room_bytes))))
+}
+
 /// Writes the records to `lost/tails/`, and says where they are if there are any.
 pub(super) fn keep(standby: &mut Cluster, all: &[Cutback], kind: TailKind) -> Outcome<Option<String>> {
-    let brokers = topics::all(standby).on_target()?.brokers;
-    let Some(keeper) = brokers.first() else {
-        return Err(ClientError::kafka(ErrorCode::BrokerNotAvailable.code(), None, "its brokers".into())).on_target();
+    let (node, place) = keeper(standby)?;
+    let printed = |one: &Cutback| {
+        let kept = one.files(standby, kind, |standby, file| standby.keep_batches(node, one.address, kind, file.into()).map(|()| true));
+        // `coreline log lost` reads receipts, but does not print them.
+        kept.map(|kept| if one.partition.0 == receipt::TOPIC { 0 } else { kept })
     };
-    // `coreline log lost` reads receipts, but does not print them.
-    let printed = |one: &Cutback| one.keep(standby, keeper.id, kind).map(|kept| if one.partition.0 == receipt::TOPIC { 0 } else { kept });
     let records = all.iter().map(printed).sum::<Result<u64, _>>().on_target()?;
-    let place = format!("lost/tails/ of node {} ({})", keeper.id, keeper.host);
     let how = match kind {
         TailKind::Promotion => {
             "which a rejoin finds on the old site too; only if that never returns, print them with `coreline log lost DATA_DIR --uncommitted`"

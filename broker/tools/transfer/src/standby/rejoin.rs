@@ -70,9 +70,11 @@ pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Rep
     let mut warnings = plan::check_standby(&args.copy, &mut clusters, &survey)?;
     warnings.extend((!surplus.is_empty()).then(|| format!("warning: the live site lacks {}, which this one loses", surplus.join(", "))));
     let plan = Plan::make(&mut clusters, &survey, &BTreeMap::new(), kind_of_copies)?;
+    // A rejoin that resumes has locked already, and its files would count twice.
+    let room = if pair.ours == Role::Rejoining { None } else { cutback::check_room(&mut clusters.target, &plan.cutbacks)? };
     if args.copy.dry_run {
         let first = format!("lock this cluster, abort its open transactions, and make it the standby of {}", from.brokers.join(","));
-        let steps = [vec![first], plan.lines(), warnings].concat();
+        let steps = [vec![first], plan.lines(room), warnings].concat();
         return Ok(Report { status: "would rejoin", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps });
     }
     let claim = site::lock(&clusters.views[1]);
@@ -342,8 +344,9 @@ impl Plan {
         point
     }
 
-    fn lines(&self) -> Vec<String> {
+    fn lines(&self, room: Option<String>) -> Vec<String> {
         let mut lines = cutback::lines(&self.cutbacks);
+        lines.extend(room);
         if lines.is_empty() {
             lines.push("move nothing to lost/tails/, because the live site has all records that are here".to_owned());
         }

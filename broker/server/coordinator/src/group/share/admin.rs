@@ -21,7 +21,7 @@ pub(in crate::group) fn administer(
     step: &ShareStep,
 ) -> Result<ShareTopics, Refusal> {
     // The members that a standby still lists have gone to the live site, and can fetch nothing here.
-    let is_copy = ctx.cluster.is_standby() && matches!(step, ShareStep::Hold { add: Some(_) } | ShareStep::Release { .. });
+    let is_copy = ctx.cluster.is_standby() && matches!(step, ShareStep::Hold { .. } | ShareStep::Release { .. });
     match step {
         ShareStep::List => {}
         _ if !draft.roster.members.is_empty() && !is_copy => return refuse(ErrorCode::NonEmptyGroup, ""),

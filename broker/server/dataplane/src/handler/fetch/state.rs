@@ -90,7 +90,7 @@ impl FetchLimits {
     pub(super) fn of(shard: &Shard, ctx: &RequestContext, request: &FetchRequest, request_bytes: usize) -> FetchLimits {
         let mut max_bytes = request.max_bytes.clamp(0, shard.config.fetch_max_bytes);
         if shard.quotas.active() {
-            let most = shard.quotas.fetch_bytes_max(ctx.quota_client());
+            let most = shard.quotas.fetch_bytes_max(shard.fetching_client(ctx));
             max_bytes = max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
         }
         let is_large = request_bytes > limits::PATIENT_FETCH_BYTES_MAX;

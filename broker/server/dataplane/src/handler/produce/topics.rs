@@ -49,7 +49,7 @@ fn look_up(shard: &Shard, ctx: &RequestContext, (name, id): (&str, TopicId), han
     let writable = Writable { id: found.id, partitions: found.partitions.len() };
     if found.is_internal() {
         let why = || Some(format!("Only the broker writes to the internal topic {}", found.name));
-        let may_write = may_write_internal(&gate, &found.name, ctx.client_id.as_deref());
+        let may_write = may_write_internal(&gate, &found.name, ctx.client_id.as_deref()) && image.standby().is_none();
         return if may_write { Ok(writable) } else { Err(Box::new(Produced::failed(ErrorCode::InvalidTopicException, why()))) };
     }
     // The third mode lets a request pass that the ACLs deny, and has to report it each time.

@@ -99,6 +99,11 @@ impl Meter {
         if code.is_ok() || matches!(code, MemberIdRequired | RebalanceInProgress | ConcurrentTransactions) {
             return;
         }
+        // The commands that copy a cluster ask whether it has an internal topic yet, and try their rights on names that nothing has.
+        let is_question = code == ErrorCode::UnknownTopicOrPartition || api == ApiKey::Heartbeat;
+        if is_question && self.is_named(coreline_wire::message::import::CLIENT_ID) {
+            return;
+        }
         add(&self.unfiled.errors, 1);
         let at_ms = time::now_ms();
         let error = Error { error: code.name(), api: api.spec().name, topic, at_ms, series_since_ms: at_ms };

@@ -250,7 +250,7 @@ pub(super) fn append<D: Disk>(
             }
         }
     }
-    if partition.has_past() {
+    if partition.may_lack_batches() {
         // At a gap the log would forget the producer's batches, and then store a retry of one again.
         let known = partition.log.producer(ProducerId::new(batch.header().producer_id));
         if known.is_some_and(|known| known.last_sequence >= 0 && batch.header().base_sequence > known.last_sequence.saturating_add(1)) {
@@ -362,7 +362,7 @@ fn check_order<D: Disk>(
     let (header, log) = (batch.header(), &partition.log);
     let earlier = if log.log_end_offset() == Offset::ZERO {
         Earlier::AnyNode
-    } else if !is_gap && (partition.has_past() || !partitions.image().deletions_of(&partition.topic).is_empty()) {
+    } else if !is_gap && (partition.may_lack_batches() || !partitions.image().deletions_of(&partition.topic).is_empty()) {
         Earlier::OtherTopic
     } else {
         Earlier::Here

@@ -252,6 +252,8 @@ mod tests {
             closed: None,
             bounds: None,
             past: None,
+            may_lack_batches: false,
+            is_taken_over: false,
             evicts_slow_followers: true,
             commit: None,
             log,

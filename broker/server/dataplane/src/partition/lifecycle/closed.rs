@@ -28,6 +28,8 @@ pub struct Closed {
     pub(in crate::partition) is_compacted: bool,
     /// It belongs to a standby, so it stays closed for long.
     pub(in crate::partition) is_of_standby: bool,
+    /// When a standby was last the live site.
+    locked_ms: i64,
 }
 
 impl Closed {
@@ -43,6 +45,7 @@ impl Closed {
                 is_reborn: false,
                 is_compacted,
                 is_of_standby: false,
+                locked_ms: 0,
             });
         }
         let (closure, is_reborn) = (image.closure(topic.id)?, image.imports.reborn.contains_key(&topic.id));
@@ -54,7 +57,14 @@ impl Closed {
             is_reborn,
             is_compacted,
             is_of_standby: coreline_metadata::standby::is_of_standby(closure),
+            locked_ms: image.imports.standby.locked_ms,
         })
+    }
+
+    /// A standby hides its leader epochs, so a reader cannot name the right one. Just after it was the live site, the error for a wrong
+    /// one is what makes a reader ask for metadata, which send it away.
+    pub(in crate::partition) fn takes_any_epoch(self, now_ms: i64) -> bool {
+        self.is_of_standby && !coreline_metadata::standby::sends_away(self.locked_ms, now_ms)
     }
 
     /// True for the target of a copy, false for its source.

@@ -90,16 +90,24 @@ impl<D: Disk> Partition<D> {
         [&self.high_watermark, &self.stable, &self.ack_end, &self.acks_limit].into_iter().for_each(Watermark::interrupt);
     }
 
-    /// True if its topic was ever deleted.
+    /// True if its topic was ever deleted, or a takeover has opened it.
     #[inline(always)]
-    pub(in crate::partition) fn has_past(&self) -> bool {
-        self.config.borrow().past.is_some()
+    pub(in crate::partition) fn may_lack_batches(&self) -> bool {
+        self.config.borrow().may_lack_batches
     }
 
     /// Before a batch is appended to such a topic. False while the producer's last transaction still waits for its marker here.
     #[inline(never)]
     pub(in crate::partition) fn make_way_for(&self, header: &BatchHeader, claim: Option<&Claim>) -> bool {
         let config = self.config.borrow();
+        if let Some(fork) = config.bounds.as_ref().filter(|_| config.is_taken_over).and_then(|bounds| bounds.forks.get(&self.id.partition))
+        {
+            // The lost site had the batches in between. One that is not ahead may be a retry, which has to be recognized.
+            let known = self.log.producer(ProducerId::new(header.producer_id));
+            if known.is_some_and(|known| (header.producer_epoch, header.base_sequence) > (known.epoch.get(), known.last_sequence)) {
+                self.log.release_sequence(header, (fork.last_epoch + 1).into());
+            }
+        }
         let Some(past) = config.past.as_ref().filter(|_| header.producer_id >= 0) else { return true };
         if let Some(owed) = past.owed_to(ProducerId::new(header.producer_id), self.id.partition) {
             return claim == Some(&Claim::Marker(*owed));

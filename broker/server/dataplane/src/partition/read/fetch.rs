@@ -199,6 +199,7 @@ fn has_intact_replica<D: Disk>(partitions: &PartitionManager<D>, id: TopicPartit
 /// Checks that this replica may answer.
 #[inline]
 fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
+    let mut epoch = part.want.current_leader_epoch;
     if let Some(closed) = partition.closed() {
         let (want, log) = (&part.want, &partition.log);
         let is_ahead = want.fetch_offset > log.log_end_offset() || want.last_fetched_epoch > log.latest_epoch();
@@ -208,17 +209,19 @@ fn check_source<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(
         if closed.is_hidden || closed.is_filling() && is_ahead {
             return Err(crate::partition::lifecycle::closed::NOT_YET);
         }
+        if closed.takes_any_epoch(crate::time::now_ms()) {
+            epoch = LeaderEpoch::NONE;
+        }
     }
-    let epoch = part.want.current_leader_epoch;
     if part.source == Source::Leader || partition.leader_to_follow().is_none() {
         return partition.check_epoch(epoch);
     }
+    partition.compare_epoch(epoch)?;
     check_follower(partition, part)
 }
 
 #[inline(never)]
 fn check_follower<D: Disk>(partition: &Partition<D>, part: &FetchPart) -> Result<(), ErrorCode> {
-    partition.compare_epoch(part.want.current_leader_epoch)?;
     // A follower in sync has every committed record. Only the leader may tell a consumer that its position is wrong.
     let (want, own) = (&part.want, partition.follower_position(partition.leader_epoch()).ok_or(ErrorCode::NotLeaderOrFollower)?);
     let agrees = || {
