@@ -137,7 +137,7 @@ fn a_running_group_goes_on_where_it_was_also_where_it_has_committed_nothing() {
     let write = |cluster: &Cluster, topic: &str, when: &str| {
         (0..2).for_each(|partition| drop(run(cluster, &format!("produce {topic} -p {partition} -v a -v b --timestamp {when}"))));
     };
-    let offsets = |client: &mut Client, group: &str, topic: &str| {
+    let offsets = |client: &mut Client<_>, group: &str, topic: &str| {
         let topic = OffsetFetchRequestTopic::default().with_name(text(topic).into()).with_partition_indexes(vec![0, 1]);
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![topic]));
         let answer = block_on(client.call(&address, 5, &request, PATIENCE)).unwrap();
