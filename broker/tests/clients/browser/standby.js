@@ -19,7 +19,7 @@ async function isRefused(path, fields) {
     const field = page.locator(`[name="${name}"]`);
     await (['mode', 'to'].includes(name) ? field.selectOption(value) : field.fill(value));
   }
-  await Promise.all([page.waitForEvent('load'), page.locator('#content form[method="post"] button').first().click()]);
+  await Promise.all([page.waitForEvent('load'), page.locator('#change .actions button').first().click()]);
   const refusal = await page.locator('.notice.bad').allInnerTexts();
   assert.match(refusal.join(), /This cluster is a standby/, `${path}: ${await page.locator('main').innerText()}`);
   assert.doesNotMatch(refusal.join(), /may or may not/, path);

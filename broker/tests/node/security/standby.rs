@@ -128,6 +128,7 @@ fn every_api_has_a_verdict() {
     let mut names = Names { topic: TOPIC, id: admin.topic(TOPIC), group: GROUP, for_real: false };
     matrix_cases::committed(admin, &mut names);
     matrix_cases::initialized(admin);
+    let mut wrong = Vec::new();
     for case in &cases {
         let mut names = Names { topic: case.topic, group: case.group, ..names };
         (case.prepare)(admin, &mut names);
@@ -145,16 +146,19 @@ fn every_api_has_a_verdict() {
             let has = |code: ErrorCode| {
                 answer.split("error_code: ").skip(1).any(|rest| rest.split([',', ' ']).next() == Some(&code.code().to_string()))
             };
-            // The message stands wherever the version has one.
-            let is_named =
-                !answer.contains("error_message: None") || answer.contains(REFUSAL) || refusal != Some(ErrorCode::PolicyViolation);
-            assert!(refusal.map_or(!has(ErrorCode::PolicyViolation), has) && is_named, "{} v{version}: {answer}", case.name);
+            // Older versions have no room for the message.
+            let is_newest = version == *case.versions.end() && refusal == Some(ErrorCode::PolicyViolation);
+            let is_mute = is_newest && answer.contains("error_message: None") && !answer.contains(REFUSAL);
+            if is_mute || !refusal.map_or(!has(ErrorCode::PolicyViolation), has) {
+                wrong.push(format!("{} v{version}: {answer}", case.name));
+            }
         }
         let after = ask::<Look>(own, &Control::Standby(Request::Look)).digest;
         assert_eq!((before.rules, before.defaults, before.settings), (after.rules, after.defaults, after.settings), "{}", case.name);
         assert!(case.topic != "m-automatic" || admin.topic_id(case.topic).is_none(), "Metadata has created a topic");
         control(own, Request::Open { run });
     }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
@@ -176,7 +180,7 @@ fn the_command_line_names_the_standby_also_in_a_preview() {
         "topic create new --dry-run",
         "topic delete t",
         "topic delete t --dry-run",
-        "topic delete old --deleted",
+        "topic delete old --deleted --purge",
         "topic alter t --set retention.ms=9d --dry-run",
         "topic add-partitions t --to 2 --dry-run",
         "topic trim t --offset end --dry-run",
@@ -200,11 +204,7 @@ fn the_command_line_names_the_standby_also_in_a_preview() {
         let said = run(line).result().expect_err(line);
         assert!(said.contains("This cluster is a standby"), "{line}: {said}");
     }
-    let local = testkit::cli::feed(
-        testkit::command(crate::CORELINE).args(["user", "create", "eve", "--local"]).arg(data.path()),
-        b"a long password",
-    );
-    local.fails(1, REFUSAL);
+    run(&format!("user create eve --local {}", data.path().display())).fails(1, "This cluster is a standby");
     let with_login = super::server::address(&broker, "SASL_PLAINTEXT");
     let token = testkit::cli::run(crate::CORELINE, with_login, &["token", "create", "-F", login.to_str().unwrap()], "");
     token.fails(1, "POLICY_VIOLATION");

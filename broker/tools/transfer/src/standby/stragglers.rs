@@ -31,7 +31,9 @@ fn lines(list: &List) -> Vec<String> {
         let more = (all.len() > NAMED_MAX).then(|| format!("and {} more, which `coreline client list` shows", all.len() - NAMED_MAX));
         Some(Vec::from_iter(all.into_iter().take(NAMED_MAX).chain(more)).join(", ")).filter(|names| !names.is_empty())
     };
-    let stay = named(Some(false)).map(|names| format!("warning: these clients stay on the old site until you restart them: {names}"));
+    let stay = named(Some(false)).map(|names| {
+        format!("warning: these clients are older than Java 4.0 or librdkafka 2.16, and stay until you restart them: {names}")
+    });
     let unknown = named(None).map(|names| format!("warning: cannot tell whether these clients move, so restart them too: {names}"));
     let of_nodes =
         list.missing.iter().map(|one| format!("warning: cannot tell which clients of node {} must restart: {}", one.node, one.why));
