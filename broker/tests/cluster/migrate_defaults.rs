@@ -38,7 +38,7 @@ fn defaults_and_arrivals_come_along_and_a_target_in_use_keeps_as_much_or_is_refu
     in_use.ok("topic create own");
     let before = in_use.ok("config list broker all");
     in_use.migrate(&source, "--once").fails_with(1, &["would keep less", "--pin-retention", "nothing was changed"]);
-    in_use.migrate(&source, "--once --pin-retention").fails(1, "would delete late records of 'late' at once");
+    in_use.migrate(&source, "--once --pin-retention").fails(1, "would delete late records of late at once");
     in_use.feed(&format!("backup restore {backups}"), "").fails(1, "--pin-retention");
     in_use.feed(&format!("backup restore {backups} --pin-retention"), "").fails(1, "old records of late");
     in_use.migrate(&source, "--once --pin-retention --topic punctual").ok();
