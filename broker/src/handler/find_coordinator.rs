@@ -52,6 +52,7 @@ impl CoordinatorAddress {
 /// Returns the coordinator.
 pub async fn handle(shard: &Rc<Shard>, ctx: &RequestContext, body: Bytes) -> HandlerResult {
     let request: FindCoordinatorRequest = codec::decode(ctx, body)?;
+    super::standby_gate::send_away(shard, ctx)?;
     let (gate, key_type) = (shard.gate(ctx), request.key_type);
     let forbidden = |gate: &Gate<'_>, key: &str| match key_type {
         0 => gate.refusal(ResourceType::Group, key),

@@ -3,6 +3,7 @@
 //! Records pass neither: their partitions are closed. `tests/node/security/standby.rs` has the verdict on every API.
 
 use coreline_controller::standby_gate;
+use coreline_dataplane::error::HandlerError;
 use coreline_dataplane::request::RequestContext;
 use coreline_dataplane::shard::Shard;
 use coreline_wire::error_code::ErrorCode;
@@ -29,6 +30,17 @@ pub(super) fn refusal_of_commit(shard: &Shard, ctx: &RequestContext, is_of_membe
         true => ErrorCode::NotCoordinator,
         false => code,
     })
+}
+
+/// Ends a connection from the site's time as the live one. A member that only looks for its coordinator asks for no metadata, and so
+/// never hears that it should bootstrap again. After a lost connection every client asks.
+pub(super) fn send_away(shard: &Shard, ctx: &RequestContext) -> Result<(), HandlerError> {
+    let image = shard.image();
+    let is_stray = ctx.connection.opened_ms < image.imports.standby.locked_ms && !shard.is_importer(ctx);
+    if is_stray && image.has_just_become_standby(coreline_dataplane::time::now_ms()) {
+        return Err(HandlerError::close("this cluster has become a standby"));
+    }
+    Ok(())
 }
 
 /// Whether the leader epoch that this client names says nothing, because Metadata hides the right one. See `Closed::takes_any_epoch`.

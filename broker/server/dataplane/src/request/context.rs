@@ -246,6 +246,8 @@ impl Account for Track {
 pub struct ConnectionState {
     /// Unique in this process.
     pub id: u64,
+    /// When it was accepted, in milliseconds since 1970.
+    pub opened_ms: i64,
     /// Address of the client.
     pub peer: SocketAddr,
     /// Who the client is without SASL: by its certificate, or by the socket that it came through. Ask [`ConnectionState::principal`].
@@ -288,6 +290,7 @@ impl ConnectionState {
     pub fn new(id: u64, peer: SocketAddr, listener: Arc<str>, protocol: Protocol, principal: Principal) -> ConnectionState {
         ConnectionState {
             id,
+            opened_ms: crate::time::now_ms(),
             peer,
             principal,
             login: OnceCell::new(),
@@ -330,7 +333,7 @@ impl ConnectionState {
 
     /// Takes out what goes along to another shard. Quotas are looked up again there, and watches begin anew.
     pub(crate) fn depart(&self) -> MovingState {
-        let ConnectionState { id, peer, protocol, copies_files, .. } = *self;
+        let ConnectionState { id, opened_ms, peer, protocol, copies_files, .. } = *self;
         let (listener, principal, login) = (Arc::clone(&self.listener), self.principal.clone(), self.login.clone());
         let (login_ends_ms, affinity, software) = (self.login_ends_ms.clone(), self.affinity.take(), self.client_software.take());
         let audited_run = self.audited_run.clone();
@@ -340,7 +343,7 @@ impl ConnectionState {
             let mut state = ConnectionState::new(id, peer, listener, protocol, principal);
             (state.login, state.login_ends_ms, state.copies_files) = (login, login_ends_ms, copies_files);
             (state.affinity, state.client_software, state.audited_run) = (affinity.into(), software.into(), audited_run);
-            state.attended_run = attended_run;
+            (state.attended_run, state.opened_ms) = (attended_run, opened_ms);
             (state.member, state.meter) = (member, meter);
             state
         }))
