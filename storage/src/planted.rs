@@ -131,12 +131,16 @@ SavedWhileLoose,
 BindingWithoutRoom,
 /// Batches leave the arena when their round begins.
 ArenaFreedEarly,
+/// A round frees the arena of batches that it has left to a later one.
+WaitingRunsLeaveArena,
 /// A batch is acknowledged from the arena although a frame before it is neither written nor in shared memory.
 LooseAfterUnshared,
 /// Batches are placed while the table has an unfinished cut.
 BulkDuringCut,
 /// Recovery takes batches from the arena that a cut has removed.
 CutKeepsArena,
+/// The size of a journal file is set ahead without a flush. This bug needs short runs that are placed.
+JournalSizeNotFlushed,
     /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
     RetentionAboveWatermark,
     /// A call that lacks a file descriptor fails instead of waiting. Found like the one before.

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coreline_wire::ids::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::future::{Either, select, try_join3};
@@ -28,7 +29,7 @@ use crate::error::{StorageError, StorageResult};
 use crate::io::{Disk, Poison};
 use crate::journal::{FrameCost, Journal, JournalConfig, JournalCosts, JournalStats, JournalUsage, Ticket};
 use crate::log::shard_logs::ShardLogs;
-use crate::log::write::bulk::binder;
+use crate::log::write::bulk::{binder, meter};
 use crate::log::{Log, ReadError};
 use crate::recovery::open_log::open_log;
 use crate::recovery::run::SegmentListing;
@@ -65,6 +66,10 @@ pub struct StoreStats {
     pub behind_bytes: u64,
     /// Bytes of batches that were copied into the journal.
     pub journaled_bytes: u64,
+    /// Bytes that all stores of the disk have lately written for each byte of batches; 0 before there were any.
+    pub amplification: f64,
+    /// The time so far in which the disk's bandwidth was used up.
+    pub saturated: Duration,
     /// Open segment files.
     pub open_files: usize,
     /// Appends refused because the journal or the tail budget was full.
@@ -274,6 +279,7 @@ impl<D: Disk> Store<D> {
         logs.journal.set_on_written(move |ticket| {
             if let Some(logs) = weak.upgrade() {
                 logs.acks.frame_written(ticket);
+                meter::report_if_due(&logs);
             }
         });
         let writing = pin!(logs.journal.run(|ticket| logs.acks.frame_durable(ticket)));
@@ -397,7 +403,10 @@ impl<D: Disk> Store<D> {
     /// Counters and gauges.
     pub fn stats(&self) -> StoreStats {
         let logs = &self.0.logs;
+        let amplification = logs.volume.bandwidth().amplification();
         StoreStats {
+            amplification,
+            saturated: logs.volume.saturation().time,
             logs: logs.count(),
             dirty_logs: logs.dirty_count(),
             tail_bytes: logs.memory.pool().used_bytes() + logs.memory.pool().spare_bytes(),
@@ -420,6 +429,13 @@ impl<D: Disk> Store<D> {
             sidecars_rebuilt: logs.damage.sidecars_rebuilt.get(),
             cleaned: self.0.cleaner.stats(),
         }
+    }
+
+    /// For tests: decides about short runs in place of the disk's bandwidth, from now on.
+    #[cfg(any(feature = "planted-bugs", debug_assertions))]
+    pub fn impose(&self, short_runs: crate::space::bandwidth::ShortRuns) {
+        self.0.logs.bulk.meter.is_overruled.set(true);
+        meter::adopt(&self.0.logs, short_runs);
     }
 
     pub(crate) fn cleaner(&self) -> &Cleaner<D> {

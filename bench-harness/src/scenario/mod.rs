@@ -181,6 +181,8 @@ pub struct Tool {
     pub records: u64,
     /// They are JSON instead of the producer's random letters.
     pub json: bool,
+    /// They have one of so many keys, at random; 0 for no key.
+    pub keys: u32,
     /// Its settings.
     pub config: BTreeMap<String, String>,
     /// Its longest run, seconds.

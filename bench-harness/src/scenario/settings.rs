@@ -171,9 +171,21 @@ fn tool(r: &mut Reader) -> Result<Option<Tool>, String> {
     if name == Program::JavaApplication.name() && !json {
         return Err(r.complain("tool.payload", "must be json for java-application"));
     }
+    let keys = r.u32("tool.keys", 0, 0..=1 << 30, "different keys of kafka-producer-perf-test; 0 for none")?;
+    if keys > 0 && name != Program::JavaProducer.name() {
+        return Err(r.complain("tool.keys", "goes only with kafka-producer-perf-test"));
+    }
     let config = r.map("tool.config", "settings of the stock client")?;
     let timeout_s = r.u32("tool.timeout_s", 600, 1..=604_800, "its longest run, seconds")?;
-    Ok(all.into_iter().find(|program| program.name() == name).map(|program| Tool { program, records, json, config, timeout_s, libs: None }))
+    Ok(all.into_iter().find(|program| program.name() == name).map(|program| Tool {
+        program,
+        records,
+        json,
+        keys,
+        config,
+        timeout_s,
+        libs: None,
+    }))
 }
 
 /// Refuses keys that a stock client or a bulk load would ignore.

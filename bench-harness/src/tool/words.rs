@@ -66,6 +66,9 @@ pub(super) fn argv(scenario: &Scenario, tool: &Tool, job: &Job<'_>) -> Vec<Strin
         } else {
             add("--record-size", &scenario.stream().producers.value_bytes);
         }
+        if tool.keys > 0 {
+            add("--key-distribution random --record-key-range", &tool.keys);
+        }
         // This client takes all settings after one option.
         super::pairs(&tool.config).enumerate().for_each(|(i, pair)| add(if i == 0 { "--command-property" } else { "" }, &pair));
     } else {

@@ -25,6 +25,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<
     let mut last_cycle = store.disk.now();
     let mut last_bytes = 0;
     let mut last_placed = 0;
+    let mut last_journaled = 0;
     let mut last_flusher_bytes = 0;
     // At the last cycle, and at the one before.
     let mut last_awaited = [0; 2];
@@ -59,7 +60,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<
         // What a start has to read is bounded by bytes too: where much is written, cycles come sooner.
         let JournalStats { bytes, frames_awaited, .. } = store.journal.stats();
         let written = bytes - last_bytes;
-        let placed = store.bulk.placed_bytes.get();
+        let (placed, journaled) = (store.bulk.placed_bytes.get(), store.bulk.journaled_bytes.get());
         let much = written >= RESTART_BYTES || placed - last_placed >= PLACED_BYTES;
         let is_soon = since_last < store.config.flush_interval / 8 && store.memory.held_back().is_none();
         if usage.newest != last_append.0 {
@@ -68,6 +69,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<
         let unsaved = Unsaved {
             logs: store.dirty_count(),
             bytes: store.memory.unflushed(),
+            mostly_placed: Some(placed - last_placed).filter(|placed| *placed > journaled - last_journaled),
             is_only_appends: !store.has_other_changes.get() && !checkpoints.has_departure.get(),
             is_short_of_memory: store.memory.pool().used_bytes() >= store.config.tail_budget_bytes / 2,
             age: since_last,
@@ -121,7 +123,7 @@ pub(crate) async fn run<D: Disk>(checkpoints: &Checkpoints<D>) -> StorageResult<
             searched_at = 0;
             // What was written meanwhile counts for the next one.
             last_bytes = bytes;
-            last_placed = placed;
+            (last_placed, last_journaled) = (placed, journaled);
             last_awaited = [frames_awaited, last_awaited[0]];
             store.wake_appends();
             // Without progress (everything is in flight) wait for the journal instead of turning in a circle.

@@ -3,10 +3,9 @@
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
-use std::time::Instant;
 
 use super::in_flight::{Watched, Work};
-use super::{Chunk, JournalIo, ReadThrottle, page_cache};
+use super::{Chunk, Journals, ReadThrottle, page_cache};
 use crate::limits::READ_PIECE_BYTES;
 
 /// Returns the CRC-32 of each `block` bytes and the number of bytes read. An error comes with the position of the unreadable block.
@@ -18,13 +17,13 @@ pub(super) fn read(
 ) -> Result<(Vec<u32>, u64), (u64, io::Error)> {
     let (mut sums, mut at) = (Vec::new(), range.start);
     let mut buffer = vec![0; block as usize];
-    let mut asked = range.start;
+    let (mut asked, journals) = (range.start, Journals::beside(file.as_fd()));
     while at < range.end {
         // The device reads the next piece while this one is hashed; the descriptor has no automatic read-ahead.
         while asked < range.end.min(at + u64::from(block) + READ_PIECE_BYTES) {
-            let len = (throttle.piece_bytes(JournalIo::begun(), Instant::now()) as u64).min(range.end - asked);
+            let len = (ReadThrottle::piece_bytes(journals) as u64).min(range.end - asked);
             if !page_cache::is_resident(file.as_fd(), asked, asked + len) {
-                throttle.give_way(len);
+                throttle.give_way(journals, len);
                 page_cache::ask_for(file.as_fd(), asked, asked + len);
             }
             asked += len;
@@ -54,11 +53,11 @@ pub(super) fn read_direct(
     memory: Chunk,
     throttle: &mut ReadThrottle,
 ) -> io::Result<(Chunk, Vec<u32>)> {
-    let len = (range.end - range.start) as usize;
+    let (len, journals) = ((range.end - range.start) as usize, Journals::beside(file.as_fd()));
     let mut sums = Vec::with_capacity(len.div_ceil(block as usize));
     while memory.len() < len {
-        let piece = (len - memory.len()).next_multiple_of(alignment).min(throttle.piece_bytes(JournalIo::begun(), Instant::now()));
-        throttle.give_way(piece as u64);
+        let piece = (len - memory.len()).next_multiple_of(alignment).min(ReadThrottle::piece_bytes(journals));
+        throttle.give_way(journals, piece as u64);
         let _watched = Watched::begin(Work::Read);
         match memory.append_from(file.as_fd(), range.start + memory.len() as u64, piece) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),

@@ -27,7 +27,7 @@ use super::block_sums;
 use super::blocking::{blocking, fine_if_absent, too_long, write_small};
 use super::check_threads::CheckThreads;
 use super::device::{Calls, Device};
-use super::in_flight::Work;
+use super::in_flight::{Journals, Work};
 use super::memory_files::MemoryFiles;
 use super::probe::{DiskProbe, FLUSH_FILE};
 use super::shared_memory::SharedMemory;
@@ -60,6 +60,7 @@ struct Inner {
     check_threads: CheckThreads,
     memory: MemoryFiles,
     calls: Calls,
+    journals: &'static Journals,
     lane: Lane,
 }
 
@@ -127,6 +128,7 @@ impl DirectDisk {
         Ok(DirectDisk(Rc::new(Inner {
             probe,
             started: Tick::origin(),
+            journals: Journals::beside(flush_file.as_fd()),
             root: Arc::new(dir),
             flush_file: Arc::new(flush_file),
             linked: linked.into(),
@@ -176,6 +178,10 @@ impl Disk for DirectDisk {
 
     fn durable_write_is_one_request(&self) -> Option<bool> {
         self.0.probe.durable_write_is_one_request()
+    }
+
+    fn journals(&self) -> &'static Journals {
+        self.0.journals
     }
 
     fn reads_backlog(&self) -> bool {

@@ -1,10 +1,11 @@
-//! Counts the I/O in flight in this process: so that less urgent reads can wait for the journal, and to notice a disk that hangs.
+//! Counts the I/O in flight in this process: so that less urgent reads can wait for the journals of their disk, and to notice a disk that hangs.
 //!
 //! A disk hangs if a thread has work of one kind open, and none of it has ended for too long. A long queue that moves is no hang.
 //! Work that its caller gives up has not ended.
 
+use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use coreline_reactor::Tick;
@@ -13,6 +14,8 @@ use super::IoOp;
 
 /// Threads with counts of their own. Further ones share them.
 const THREADS_MAX: usize = 256;
+/// File systems with counts of their own.
+const FILE_SYSTEMS_MAX: usize = 128;
 /// Work that begins this soon after other work was given up is its next attempt: the silence goes on.
 const RETRIED_WITHIN_MS: u64 = 1_000;
 
@@ -20,37 +23,82 @@ static LANES: [Lanes; THREADS_MAX] = [const { Lanes::new() }; THREADS_MAX];
 /// On a node with several disks: the counts of each.
 static DEVICES: Mutex<Vec<&Lanes>> = Mutex::new(Vec::new());
 static THREADS: AtomicUsize = AtomicUsize::new(0);
-static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
-static BEGUN: AtomicU64 = AtomicU64::new(0);
+/// The journals of each file system, in the order of their first use. Further ones share the last.
+static JOURNALS: [Journals; FILE_SYSTEMS_MAX] = [const { Journals::new() }; FILE_SYSTEMS_MAX];
+
+/// The writes and flushes of all journals on one file system. Only hints: they give no memory ordering.
+#[derive(Debug)]
+#[repr(align(64))]
+pub struct Journals {
+    device: OnceLock<u64>,
+    in_flight: AtomicUsize,
+    begun: AtomicU64,
+    /// 0 before the first.
+    last_begun_ms: AtomicU64,
+}
+
+impl Journals {
+    const fn new() -> Journals {
+        Journals { device: OnceLock::new(), in_flight: AtomicUsize::new(0), begun: AtomicU64::new(0), last_begun_ms: AtomicU64::new(0) }
+    }
+
+    /// Those of the file system with this device number.
+    pub fn on_device(device: u64) -> &'static Journals {
+        JOURNALS.iter().find(|one| *one.device.get_or_init(|| device) == device).unwrap_or(&JOURNALS[FILE_SYSTEMS_MAX - 1])
+    }
+
+    /// Those of the file system that has this file.
+    pub fn beside(file: BorrowedFd<'_>) -> &'static Journals {
+        Journals::on_device(nix::sys::stat::fstat(file).map_or(0, |found| found.st_dev))
+    }
+
+    fn all() -> impl Iterator<Item = &'static Journals> {
+        JOURNALS.iter().take_while(|one| one.device.get().is_some())
+    }
+
+    /// Counts one more write or flush.
+    pub fn begin(&'static self) -> JournalIo {
+        let (lane, now_ms) = (own_lanes().of(Work::Journal), now_ms());
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        self.begun.fetch_add(1, Ordering::Relaxed);
+        self.last_begun_ms.store(now_ms.max(1), Ordering::Relaxed);
+        lane.begin(now_ms);
+        JournalIo { journals: self, _watched: Watched(lane, Lane::end) }
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.load(Ordering::Relaxed)
+    }
+
+    /// Whether none has begun for so long.
+    pub(super) fn has_rested(&self, time: Duration, now_ms: u64) -> bool {
+        let last_ms = self.last_begun_ms.load(Ordering::Relaxed);
+        last_ms == 0 || now_ms >= last_ms + time.as_millis() as u64
+    }
+}
 
 /// A journal write or flush in flight, from before its submission until this is dropped.
 #[derive(Debug)]
 pub struct JournalIo {
+    journals: &'static Journals,
     _watched: Watched,
 }
 
 impl JournalIo {
-    /// Counts one more write or flush.
-    pub fn begin() -> JournalIo {
-        IN_FLIGHT.fetch_add(1, Ordering::Relaxed);
-        BEGUN.fetch_add(1, Ordering::Relaxed);
-        JournalIo { _watched: Watched::begin(Work::Journal) }
-    }
-
-    /// Number of writes and flushes begun since the start of the process.
+    /// Number of writes and flushes begun since the start of the process, on all disks.
     pub fn begun() -> u64 {
-        BEGUN.load(Ordering::Relaxed)
+        Journals::all().map(|one| one.begun.load(Ordering::Relaxed)).sum()
     }
 
-    /// Number of writes and flushes in flight, over all shards of the process. Only a hint: it gives no memory ordering.
+    /// Number of writes and flushes in flight, over all shards and disks of the process.
     pub fn in_flight() -> usize {
-        IN_FLIGHT.load(Ordering::Relaxed)
+        Journals::all().map(Journals::in_flight).sum()
     }
 }
 
 impl Drop for JournalIo {
     fn drop(&mut self) {
-        IN_FLIGHT.fetch_sub(1, Ordering::Relaxed);
+        self.journals.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -226,13 +274,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_begun_counts_until_it_is_dropped() {
-        let (first, second) = (JournalIo::begin(), JournalIo::begin());
+    fn what_has_begun_counts_on_its_own_disk_until_it_is_dropped() {
+        // No real device has these numbers.
+        let [busy, idle] = [u64::MAX, u64::MAX - 1].map(Journals::on_device);
+        let (first, second) = (busy.begin(), Journals::on_device(u64::MAX).begin());
+        assert_eq!((busy.in_flight(), idle.in_flight()), (2, 0));
         // Other tests of this process write journals too.
         assert!(JournalIo::in_flight() >= 2);
-        drop(first);
-        assert!(JournalIo::in_flight() >= 1);
-        drop(second);
+        drop((first, second));
+        assert_eq!(busy.in_flight(), 0);
+
+        let began_ms = busy.last_begun_ms.load(Ordering::Relaxed);
+        let has_rested = |journals: &Journals| [249, 250].map(|ms| journals.has_rested(Duration::from_millis(250), began_ms + ms));
+        assert_eq!([busy, idle].map(has_rested), [[false, true], [true, true]]);
     }
 
     #[test]

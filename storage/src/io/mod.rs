@@ -58,7 +58,7 @@ pub use device::Device;
 pub use direct::DirectDisk;
 pub use disk_space::DiskSpace;
 pub use gathered::Gathered;
-pub use in_flight::JournalIo;
+pub use in_flight::{JournalIo, Journals};
 pub use links::Resolved;
 pub use loans::Loan;
 pub use lost_cpu::PROC_UNITS;
@@ -199,6 +199,10 @@ pub trait Disk: Clone + 'static {
     /// Whether a durable write (`O_DSYNC`) is a single request to the device, without a separate flush; `None` if unknown.
     fn durable_write_is_one_request(&self) -> Option<bool> {
         None
+    }
+    /// Where the writes of this disk's journals are counted.
+    fn journals(&self) -> &'static Journals {
+        Journals::on_device(0)
     }
     /// Whether this process is busy reading old records beside producers.
     fn reads_backlog(&self) -> bool {

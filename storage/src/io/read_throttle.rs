@@ -1,10 +1,10 @@
-//! Makes reads of old records wait for journal writes, as long as their thread is ahead of the minimum rate that consumers of old records
+//! Makes reads of old records wait for journal writes to their disk, as long as their thread is ahead of the minimum rate that consumers of old records
 //! are guaranteed. That rate grows with the producers', so that a consumer which has fallen behind can catch up.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::{JournalIo, read_rate};
+use super::{Journals, in_flight, read_rate};
 use crate::limits::{
     READ_ALONE_AFTER, READ_GIVES_WAY_MAX, READ_GIVES_WAY_STEP, READ_PIECE_ALONE_BYTES, READ_PIECE_BYTES, READ_PIECE_EVERY,
 };
@@ -52,14 +52,12 @@ fn piece_beside(rate: u64) -> u64 {
 pub struct ReadThrottle {
     /// Latest start of the next piece.
     due: Instant,
-    /// The number of journal writes that had begun at the last look, and when it last was seen to change.
-    writes: (u64, Instant),
 }
 
 impl ReadThrottle {
     /// Starts without earned waiting time.
     pub fn new(now: Instant) -> ReadThrottle {
-        ReadThrottle { due: now, writes: (0, now) }
+        ReadThrottle { due: now }
     }
 
     /// Starts a new window. Idle time neither earns nor costs waiting time.
@@ -67,12 +65,10 @@ impl ReadThrottle {
         self.due = self.due.max(now + READ_PIECE_EVERY);
     }
 
-    /// Size of the next piece, given the number of journal writes that have begun so far. It is larger while nobody produces.
-    pub fn piece_bytes(&mut self, writes: u64, now: Instant) -> usize {
-        if writes != self.writes.0 {
-            self.writes = (writes, now);
-        }
-        (if now < self.writes.1 + READ_ALONE_AFTER { piece_beside(producers_rate(now)) } else { READ_PIECE_ALONE_BYTES }) as usize
+    /// Size of the next piece on the disk of these journals. It is larger while nobody produces there.
+    pub fn piece_bytes(journals: &Journals) -> usize {
+        let is_alone = journals.has_rested(READ_ALONE_AFTER, in_flight::now_ms());
+        (if is_alone { READ_PIECE_ALONE_BYTES } else { piece_beside(producers_rate(Instant::now())) }) as usize
     }
 
     /// How long the next piece may still wait.
@@ -85,12 +81,12 @@ impl ReadThrottle {
         self.due = (self.due.max(now) + READ_PIECE_EVERY).min(now + READ_GIVES_WAY_MAX);
     }
 
-    /// Starts a piece of `bytes` bytes. Waits first while journal writes or flushes are in flight, as long as the thread may, because
-    /// producers wait for them and the device would complete requests that it already has before them.
+    /// Starts a piece of `bytes` bytes. Waits first while these journals have writes or flushes in flight, as long as the thread may,
+    /// because producers wait for them and the device would complete requests that it already has before them.
     #[allow(clippy::disallowed_methods, reason = "on a thread of its own, never on a shard")]
-    pub fn give_way(&mut self, bytes: u64) {
+    pub fn give_way(&mut self, journals: &Journals, bytes: u64) {
         std::thread::sleep(read_rate::turn(bytes).saturating_duration_since(Instant::now()));
-        self.give_way_to(JournalIo::in_flight);
+        self.give_way_to(|| journals.in_flight());
     }
 
     #[allow(clippy::disallowed_methods, reason = "on a thread of its own, never on a shard")]
@@ -153,13 +149,14 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_large_only_while_the_journals_rest() {
-        // Other tests may append meanwhile.
-        let start = Instant::now() + Duration::from_secs(3600);
-        let mut throttle = ReadThrottle::new(start);
-        let looks = [(5, 1000), (5, 1249), (5, 1250), (5, 9000), (6, 9001), (7, 9200), (7, 9449), (7, 9450)];
-        let sizes = looks.map(|(writes, ms)| throttle.piece_bytes(writes, start + Duration::from_millis(ms)) >> 10);
-        assert_eq!(sizes, [128, 128, 1280, 1280, 128, 128, 128, 1280]);
+    fn reads_of_a_disk_whose_journals_rest_take_large_pieces_and_wait_for_no_other_disk() {
+        // No real device has these numbers.
+        let [busy, idle] = [u64::MAX - 2, u64::MAX - 3].map(Journals::on_device);
+        let _writing = busy.begin();
+        assert_eq!(ReadThrottle::piece_bytes(idle) as u64, READ_PIECE_ALONE_BYTES);
+        let mut throttle = ReadThrottle::new(Instant::now() + Duration::from_secs(600));
+        throttle.give_way(idle, 1);
+        assert!(!throttle.left(Instant::now() - READ_GIVES_WAY_MAX).is_zero());
     }
 
     #[test]

@@ -64,6 +64,15 @@ impl<D: Disk> Journal<D> {
         (is_usable && arena.put(anchor, header, data)).then(|| arena.used_share())
     }
 
+    /// The share of the arena that is in use, 0 to 1.
+    pub(crate) fn arena_share(&self) -> f64 {
+        let state = &mut *self.0.state.borrow_mut();
+        state.arena.as_mut().map_or(0.0, |arena| {
+            arena.free(state.marks.completed());
+            arena.used_share()
+        })
+    }
+
     /// Whether the arena has enough for a round.
     pub(crate) fn is_arena_due(&self) -> bool {
         self.0.state.borrow().arena.as_ref().is_some_and(Arena::is_due)

@@ -10,6 +10,7 @@
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::error::{StorageError, StorageResult};
 use crate::io::shared_memory::PrivateMemory;
@@ -26,6 +27,7 @@ mod frame;
 mod held_room;
 mod marks;
 mod provision;
+mod queue_time;
 mod read_ahead;
 mod recycle;
 mod replay;
@@ -53,6 +55,7 @@ use crate::signal::Signal;
 use builder::FrameQueue;
 use costs::Costs;
 use marks::Marks;
+use queue_time::QueueTime;
 use recycle::Files;
 use space::Space;
 pub(crate) use state::STATE_KIND;
@@ -65,7 +68,7 @@ pub(crate) enum AckAfter {
     /// It outlives this process: it is in shared memory, or written to the device.
     ProcessSafe,
     /// It is written to the device. The write may be put off for this long.
-    Write(std::time::Duration),
+    Write(Duration),
     /// Nothing.
     Push,
 }
@@ -124,6 +127,7 @@ struct State<D: Disk> {
     /// Sequence of the newest checkpoint table of this journal.
     table: u64,
     costs: Costs,
+    queue_time: QueueTime,
     closed: bool,
     /// The journal is closed and everything pushed is durable.
     drained: bool,
@@ -155,6 +159,7 @@ impl<D: Disk> Journal<D> {
             durable_wanted: 0,
             flush_running: false,
             table: 0,
+            queue_time: QueueTime::new(Some(opened.costs.durable.quantile(0.0)).filter(|ns| *ns > 0).map(Duration::from_nanos)),
             costs: opened.costs,
             closed: false,
             drained: false,
@@ -368,6 +373,23 @@ impl<D: Disk> Journal<D> {
     /// Recent device time per kind of acknowledgement.
     pub fn costs(&self) -> JournalCosts {
         self.0.state.borrow().costs.summary()
+    }
+
+    /// Whether new files do without zeros, because the disk has no bandwidth for them.
+    pub(crate) fn spare_zeros(&self, spares: bool) {
+        if std::mem::replace(&mut self.0.state.borrow_mut().files.spares_zeros, spares) != spares {
+            self.0.wake_writer();
+        }
+    }
+
+    /// Counts another wait of producers for the disk like those for frames. It has just ended.
+    pub(crate) fn note_wait(&self, took: Duration) {
+        self.0.state.borrow_mut().queue_time.note_wait(took, || self.0.disk.now());
+    }
+
+    /// The share of `elapsed`, the time since the last call, in which such waits show a queue at the disk.
+    pub(crate) fn take_queued_share(&self, elapsed: Duration) -> f64 {
+        self.0.state.borrow_mut().queue_time.take_share(elapsed)
     }
 
     /// Whether frames are built in shared memory.

@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_lite::future::or;
 
 use super::costs::Costs;
+use super::space::Space;
 use super::state::{JournalState, STATE_VERSION};
 use super::{Identity, Inner, JournalConfig, JournalStats, SyncMode, shared, sync_mode};
 use crate::error::{StorageError, StorageResult, fine_if_full};
@@ -30,6 +31,9 @@ const STEP_BYTES: u64 = 256 * 1024;
 /// system.
 const STEPS_IN_USE: usize = 4;
 const STEPS_AHEAD: usize = 32;
+/// While bandwidth is short, a file's size is set so far ahead of its frames in place of zeros. That costs each frame there a commit of the
+/// file system, also if the load falls first.
+const SIZE_AHEAD_BYTES: u64 = 8 << 20;
 /// Longest wait of the first job for the first durable frame.
 const FIRST_JOB_AFTER: Duration = Duration::from_millis(50);
 /// Time without new durable frames after which the journal's state records the newest one.
@@ -45,7 +49,7 @@ pub(super) struct JournalFile<D: Disk> {
     pub(super) frames: D::File,
     /// Handle for zeros and for frames that wait for a flush; never `O_DSYNC`.
     pub(super) plain: D::File,
-    /// Zeros are written and flushed up to here; frames may use only this part.
+    /// It durably reads as zeros or older frames up to here; frames may use only this part.
     pub(super) prewritten: Cell<u64>,
     /// Frames were written to the file since its last flush began.
     pub(super) unflushed: Cell<bool>,
@@ -80,6 +84,8 @@ pub(super) struct Files<D: Disk> {
     pub(super) no_room: bool,
     /// A frame has reached the second half of the zeros in its file.
     pub(super) is_nearly_used: bool,
+    /// The disk has no bandwidth to spare for zeros.
+    pub(super) spares_zeros: bool,
 }
 
 /// The result of `open`.
@@ -155,6 +161,7 @@ pub(super) async fn open<D: Disk>(disk: &D, dir: &Path, config: &JournalConfig) 
         quiet: false,
         no_room: false,
         is_nearly_used: false,
+        spares_zeros: false,
     };
     let mut kept = Vec::new();
     for (number, path, size) in found {
@@ -308,24 +315,30 @@ impl<D: Disk> Files<D> {
         self.retired.push(file);
     }
 
-    /// The next job. `head_slot` is the slot of the next frame, `head_first` the first frame of that slot, `half_full` whether the slot is
-    /// half full, and `completed` the newest durable frame.
-    fn next_job(&mut self, head_slot: u64, head_first: u64, half_full: bool, completed: u64) -> Option<Job<D>> {
+    /// The next job. `completed` is the newest durable frame.
+    fn next_job(&mut self, space: &Space, completed: u64) -> Option<Job<D>> {
+        let (head_slot, head_first) = (space.head_slot, space.head_first);
         if !self.retired.is_empty() {
             return Some(Job::Recycle(std::mem::take(&mut self.retired)));
         }
         let unfinished = |file: &&Rc<JournalFile<D>>| file.prewritten.get() < self.file_bytes;
-        if let Some(file) = self.bound.iter().find(unfinished) {
-            return Some(Job::WriteZeros(file.clone(), STEPS_IN_USE));
+        if let Some((slot, file)) = (self.first_bound..).zip(&self.bound).find(|(_, file)| unfinished(file)) {
+            if !self.spares_zeros {
+                return Some(Job::WriteZeros(file.clone(), STEPS_IN_USE));
+            }
+            let used = if slot < head_slot { self.file_bytes } else { space.head_position };
+            if file.prewritten.get() < used + SIZE_AHEAD_BYTES / 2 {
+                return Some(Job::SetSize(file.clone(), (used + SIZE_AHEAD_BYTES).min(self.file_bytes)));
+            }
         }
         if self.quiet || (self.reached < head_first && head_first <= completed) {
             return Some(Job::MarkReached);
         }
-        if let Some(file) = self.free.iter().find(unfinished) {
+        if let Some(file) = self.free.iter().find(unfinished).filter(|_| !self.spares_zeros) {
             return Some(Job::WriteZeros(file.clone(), STEPS_AHEAD));
         }
         let slots_bound = self.first_bound + self.bound.len() as u64;
-        let wanted = head_slot >= slots_bound || (half_full && head_slot + 1 == slots_bound);
+        let wanted = head_slot >= slots_bound || (space.head_is_half_full() && head_slot + 1 == slots_bound);
         if wanted && self.free.is_empty() && (self.claimed > 0 || self.claim_another()) {
             self.next_number += 1;
             return Some(Job::Create(self.next_number - 1));
@@ -356,6 +369,8 @@ enum Job<D: Disk> {
     Recycle(Vec<Rc<JournalFile<D>>>),
     /// Write up to this many steps of zeros and flush them.
     WriteZeros(Rc<JournalFile<D>>, usize),
+    /// Make the file so long without writing to it, and flush that.
+    SetSize(Rc<JournalFile<D>>, u64),
     /// Create the file with this number.
     Create(u64),
     /// Make the reached mark durable: once per file, and when no more frames follow.
@@ -379,9 +394,7 @@ impl<D: Disk> Inner<D> {
                 if state.drained {
                     return Some(None);
                 }
-                let space = &state.frames.space;
-                let completed = state.marks.completed();
-                let job = state.files.next_job(space.head_slot, space.head_first, space.head_is_half_full(), completed);
+                let job = state.files.next_job(&state.frames.space, state.marks.completed());
                 state.frames.space.set_files_now(state.files.countable());
                 job.map(Some)
             });
@@ -391,6 +404,7 @@ impl<D: Disk> Inner<D> {
             let done = match job {
                 Job::Recycle(files) => self.recycle(files, state_file).await,
                 Job::WriteZeros(file, steps) => self.extend(&file, steps).await,
+                Job::SetSize(file, size) => self.set_size(&file, size).await,
                 Job::Create(number) => self.add_file(number).await,
                 Job::MarkReached => self.mark_reached(state_file).await,
             };
@@ -487,11 +501,27 @@ impl<D: Disk> Inner<D> {
         let mut to = file.prewritten.get();
         for _ in 0..steps {
             if to < self.config.file_bytes {
-                to = write_step(&self.disk, &self.zeros, &file.plain, to, &self.config).await?;
+                let from = to;
+                to = write_step(&self.disk, &self.zeros, &file.plain, from, &self.config).await?;
+                self.state.borrow_mut().stats.zero_bytes += to - from;
             }
         }
         self.config.poison.guard(file.plain.sync().await)?;
         file.prewritten.set(to);
+        Ok(())
+    }
+
+    async fn set_size(&self, file: &JournalFile<D>, size: u64) -> StorageResult<()> {
+        let from = file.prewritten.get();
+        self.config.poison.guard_unless_full(file.plain.extend(from, size - from).await)?;
+        if file.plain.size().await? < size {
+            // This file system cannot reserve space.
+            return self.extend(file, STEPS_IN_USE).await;
+        }
+        if !planted!(JournalSizeNotFlushed) {
+            self.config.poison.guard(file.plain.sync().await)?;
+        }
+        file.prewritten.set(size);
         Ok(())
     }
 
@@ -515,6 +545,7 @@ impl<D: Disk> Inner<D> {
         state.files.total += 1;
         state.files.settle();
         state.stats.files_created += 1;
+        state.stats.zero_bytes += prewritten;
         Ok(())
     }
 }

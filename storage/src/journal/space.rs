@@ -36,7 +36,7 @@ pub(super) struct Space {
     oldest_slot: u64,
     pub(super) head_slot: u64,
     /// Position of the next frame in the head slot.
-    head_position: u64,
+    pub(super) head_position: u64,
     /// The first frame of the head slot; it may not exist yet.
     pub(super) head_first: u64,
     pub(super) last_sequence: u64,

@@ -154,6 +154,8 @@ pub struct JournalStats {
     pub frames_awaited: u64,
     /// Bytes of the frames, padding included.
     pub bytes: u64,
+    /// Bytes of zeros with which new files were filled while it ran.
+    pub zero_bytes: u64,
     /// Entries in the frames.
     pub entries: u64,
     /// Bytes of the entries' data.

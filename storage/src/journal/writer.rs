@@ -28,7 +28,7 @@ use super::recycle::JournalFile;
 use super::{FrameCost, Inner, SyncMode, Ticket};
 use crate::aside::Aside;
 use crate::error::{StorageError, StorageResult};
-use crate::io::{Disk, DiskBuffer, DiskFile, JournalIo, Piece};
+use crate::io::{Disk, DiskBuffer, DiskFile, Piece};
 
 /// Runs the writer until the journal is closed and drained, or until a device error.
 pub(super) async fn run<D: Disk>(inner: &Inner<D>, on_complete: impl FnMut(Ticket)) -> StorageResult<()> {
@@ -154,7 +154,9 @@ impl<D: Disk> Inner<D> {
             if must && durable_by == DurableBy::Flush {
                 let written = self.disk.now();
                 self.make_durable(sequence, on_complete).await?;
-                cost.flush_ns = self.disk.now().saturating_sub(written).as_nanos() as u64;
+                let flush = self.disk.now().saturating_sub(written);
+                self.state.borrow_mut().queue_time.note_wait(flush, || written + flush);
+                cost.flush_ns = flush.as_nanos() as u64;
             }
             if let Some(hook) = &mut *self.on_frame.borrow_mut() {
                 hook(cost);
@@ -208,7 +210,7 @@ impl<D: Disk> Inner<D> {
         let began = self.disk.now();
         let position = frame.place.position;
         let sync = durable_by == DurableBy::WriteAndFlush && !planted!(JournalFlushSkipped);
-        let in_flight = JournalIo::begin();
+        let in_flight = self.disk.journals().begin();
         let target = if durable_by == DurableBy::Write { &file.frames } else { &file.plain };
         // The ring saves the way to another thread. But a kernel worker completes its writes, and waits for a CPU behind those who read.
         let by_ring = match durable_by {
@@ -232,7 +234,9 @@ impl<D: Disk> Inner<D> {
         drop(in_flight);
         lent.release();
         let flush_ns = self.config.poison.guard(write)?.as_nanos() as u64;
-        let took_ns = self.disk.now().saturating_sub(began).as_nanos() as u64;
+        let ended = self.disk.now();
+        let took = ended.saturating_sub(began);
+        let took_ns = took.as_nanos() as u64;
         let write_ns = took_ns.saturating_sub(flush_ns);
         let state = &mut *self.state.borrow_mut();
         match durable_by {
@@ -245,7 +249,9 @@ impl<D: Disk> Inner<D> {
         }
         if durable_by != DurableBy::Flush {
             state.costs.durable.push(took_ns);
+            state.queue_time.note_durable_write(took);
         }
+        state.queue_time.note_wait(took, || ended);
         Ok(FrameCost {
             bytes: len,
             entries: frame.entries,
@@ -341,7 +347,7 @@ impl<D: Disk> Inner<D> {
     /// One flush per file with unflushed frames: nearly always one.
     async fn flush(&self, files: &[std::rc::Rc<JournalFile<D>>]) -> StorageResult<()> {
         let began = self.disk.now();
-        let _in_flight = JournalIo::begin();
+        let _in_flight = self.disk.journals().begin();
         for file in files {
             if !planted!(JournalFlushSkipped) {
                 self.config.poison.guard(file.plain.sync().await)?;

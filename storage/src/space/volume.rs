@@ -1,9 +1,11 @@
-//! `Volume`: what the shards share of one data directory: its failure, its room, its flushes, and whether its disk answers.
+//! `Volume`: what the shards share of one data directory: its failure, its room, its bandwidth, its flushes, and whether its disk answers.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::bandwidth::{Bandwidth, Saturation};
 use super::budget::Claims;
 use super::syncs::SharedSyncs;
 use crate::data_dir::DataDir;
@@ -26,6 +28,8 @@ pub struct Volume {
     /// The records that followers have kept in its `lost/`.
     pub tails: Tails,
     pub(crate) syncs: SharedSyncs,
+    /// Locked twenty times a second by each store that writes.
+    bandwidth: Mutex<Bandwidth>,
     hangs: AtomicBool,
     is_cordoned: AtomicBool,
     free: AtomicU64,
@@ -46,8 +50,8 @@ pub enum Trouble {
 impl Volume {
     /// A volume whose size is not known yet.
     pub fn new(dir: DataDir, poison: Poison, claims: Claims) -> Volume {
-        let (tails, syncs, hangs, is_cordoned, free, total) = Default::default();
-        Volume { dir, poison, claims, tails, syncs, hangs, is_cordoned, free, total }
+        let (tails, syncs, bandwidth, hangs, is_cordoned, free, total) = Default::default();
+        Volume { dir, poison, claims, tails, syncs, bandwidth, hangs, is_cordoned, free, total }
     }
 
     /// The gravest one.
@@ -85,6 +89,15 @@ impl Volume {
     pub fn note_space(&self, space: DiskSpace) {
         self.free.store(space.free, Relaxed);
         self.total.store(space.total, Relaxed);
+    }
+
+    pub(crate) fn bandwidth(&self) -> MutexGuard<'_, Bandwidth> {
+        self.bandwidth.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The times so far in which its bandwidth was used up.
+    pub fn saturation(&self) -> Saturation {
+        self.bandwidth().saturation()
     }
 
     /// Takes the volume offline if an error says that its device or file system has failed. True if so.

@@ -76,8 +76,8 @@ fn bulk_data_is_written_once() {
         (Memory, Bypass::Auto, 64_000, true, 1.0..1.15),
         (Replicated, Bypass::Never, 64_000, true, 2.0..2.2),
         (Durable, Bypass::Auto, 64_000, true, 1.0..1.2),
-        // Each batch is a run of its own, and a run costs about four more blocks.
-        (Durable, Bypass::Auto, 64_000, false, 1.2..1.3),
+        // Each batch is a run of its own, and a run costs about two more blocks.
+        (Durable, Bypass::Auto, 64_000, false, 1.1..1.2),
         (Durable, Bypass::Auto, 40_000, true, 1.0..1.2),
         (Durable, Bypass::Auto, 40_000, false, 2.0..2.3),
         (Durable, Bypass::Never, 1_000_000, true, 2.0..2.2),

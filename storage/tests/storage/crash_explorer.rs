@@ -2,7 +2,7 @@
 //!
 //! `CORELINE_SEED` is the first seed, and `EXPLORE_IMAGES` the number of images. `.ci/long explorer` makes the long runs.
 
-use crate::explorer::{BULK_SEEDS, Effort, Explored, FOLLOWER_SEEDS, explore, run};
+use crate::explorer::{BULK_SEEDS, Effort, Explored, FOLLOWER_SEEDS, SHORT_SEEDS, explore, run};
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|n| n.parse().ok())
@@ -57,6 +57,15 @@ fn bulk() {
 }
 
 #[test]
+fn short_runs() {
+    let images = number("EXPLORE_IMAGES").unwrap_or(500);
+    for first in number("CORELINE_SEED").map_or(vec![SHORT_SEEDS, FOLLOWER_SEEDS + SHORT_SEEDS], |seed| vec![seed]) {
+        let total = go(first, images, Effort::QUICK, "short_runs");
+        assert!(images < 500 || total.placed_bytes > 300_000 && total.kills > 20, "not everything was reached: {total:?}");
+    }
+}
+
+#[test]
 #[ignore = "long: a hundred thousand images take minutes"]
 fn long() {
     go(number("CORELINE_SEED").unwrap_or(1000), number("EXPLORE_IMAGES").unwrap_or(100_000), Effort::LONG, "long");
@@ -69,7 +78,7 @@ fn the_same_seed_gives_the_same_events() {
         explore(seed, Effort { points_max: 2, random_images: 1, ..Effort::QUICK }, u64::MAX, &mut total).expect("nothing fails");
         total.hash
     };
-    for seed in (0..4).chain([FOLLOWER_SEEDS, BULK_SEEDS]) {
+    for seed in (0..4).chain([FOLLOWER_SEEDS, BULK_SEEDS, SHORT_SEEDS]) {
         assert_eq!(hash(seed), hash(seed), "seed {seed}");
         assert_ne!(hash(seed), hash(seed + 100));
     }

@@ -18,6 +18,7 @@ mod planted_bugs;
 mod power_cuts;
 mod real_disk;
 mod routes;
+mod short_runs;
 mod store;
 mod transactions;
 mod trickle;

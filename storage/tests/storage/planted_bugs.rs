@@ -1,10 +1,10 @@
 //! The explorer held to finding bugs: each one planted in turn. `.ci/long planted` runs it.
 //!
-//! `CORELINE_PLANTED=Name,Name` tries some, `PLANTED_IMAGES=n` bounds the images for each.
+//! `CORELINE_PLANTED=Name,Name` tries some, `PLANTED_IMAGES=n` bounds the images for each, and `CORELINE_SEED` is the first seed.
 
 use coreline_storage::planted::{Bug, plant};
 
-use crate::explorer::{BULK_SEEDS, Effort, FOLLOWER_SEEDS, run};
+use crate::explorer::{BULK_SEEDS, Effort, FOLLOWER_SEEDS, SHORT_SEEDS, run};
 
 #[test]
 #[ignore = "long: up to 20,000 crash images for each bug"]
@@ -26,11 +26,13 @@ fn each_planted_bug_is_found() {
     {
         plant(Some(bug));
         let first = match bug {
+            Bug::JournalSizeNotFlushed | Bug::WaitingRunsLeaveArena => SHORT_SEEDS,
             _ if bug >= Bug::BulkDuringCut => FOLLOWER_SEEDS + BULK_SEEDS,
             _ if bug >= Bug::PlacedBeforeSync => BULK_SEEDS,
             _ if bug >= Bug::CutNotPersisted => FOLLOWER_SEEDS,
             _ => 0,
         };
+        let first = std::env::var("CORELINE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(first);
         let (total, took, failure) = run(first, images, Effort::QUICK);
         plant(None);
         match failure {

@@ -305,7 +305,8 @@ fn a_log_that_trickles_stays_on_the_journal_beside_a_busy_one() {
                 ticket > store.stats().journal.newest
             };
             assert!(is_behind(&busy, 100, 5_000));
-            assert!((0..10).all(|step| !is_behind(&trickle, 16_000, 5_000 + 50 * step)));
+            assert!((0..10).all(|step| !is_behind(&trickle, 500, 5_000 + 50 * step)));
+            assert!(is_behind(&trickle, 16_000, 5_500), "that makes a run within a second");
         })
         .await;
     });

@@ -11,8 +11,8 @@ use coreline_wire::record::control::EndTransactionMarker;
 use coreline_wire::record::{BatchHeader, ValidBatch};
 
 use super::append_plan::{self, AppendPlan, AppendView, Placement};
-use super::bulk::loose::Run;
-use super::bulk::pace::Arrival;
+use super::bulk::loose::{Run, Wait};
+use super::bulk::pace::{Arrival, Pace};
 use crate::config::{DurabilityClass, LogConfig};
 use crate::error::{StorageError, StorageResult};
 use crate::io::Disk;
@@ -271,11 +271,18 @@ fn is_loose<D: Disk>(store: &ShardLogs<D>, state: &mut LogState, class: Durabili
     // A larger batch would often find no room, and then wait for two flushes.
     let fits_arena = bytes <= store.config.arena_bytes / 4;
     let is_busy = state.loose.intake.is_busy_with(bytes, now_ms);
-    let is_behind =
-        class != DurabilityClass::Durable && pace.suits_arena(class, bytes, is_busy && fits_arena) && store.journal.ask_for_arena();
-    let arrival = Arrival { class, bytes, waiting_bytes: if is_busy && !is_behind { waiting_bytes(state) } else { 0 } };
+    let is_weak = class != DurabilityClass::Durable;
+    let is_long_behind = is_weak && pace.suits_arena(class, bytes, is_busy && fits_arena);
+    let is_short_behind = is_weak && state.loose.intake.gathers_with(bytes, now_ms) && fits_arena && pace.places_short(true);
+    let is_behind = (is_long_behind || is_short_behind) && store.journal.ask_for_arena();
+    let may_be_short = !is_behind && pace.places_short(false);
+    let arrival = Arrival { class, bytes, waiting_bytes: if is_busy && !is_behind || may_be_short { waiting_bytes(state) } else { 0 } };
     // Also for a batch that goes behind, because an announced run counts for one batch.
-    let is_bulk = pace.is_for_placing(arrival, &mut state.loose.streak, || store.disk.now()) || is_behind;
+    let is_long = pace.is_for_placing(arrival, &mut state.loose.streak, || store.disk.now()) || is_behind && is_long_behind;
+    let is_bulk = is_long || is_behind || may_be_short && Pace::makes_short_run(arrival, state.loose.was_placed);
+    if is_bulk {
+        state.loose.is_short = !is_long;
+    }
     let follows_loose = state.last_ticket == Ticket::LOOSE && !planted!(CopySkipsLoose);
     follows_loose || is_bulk && !state.loose.is_barred && store.journal.can_hold(store.journal_bytes(bytes))
 }
@@ -328,13 +335,12 @@ fn push_loose<D: Disk>(
         _ => journal.put_in_arena(anchor, &EntryHeader { kind: EntryKind::Loose, ..entry }, data),
     };
     let is_in_arena = arena_share.is_some();
-    if state.loose.runs.is_empty() {
-        store.bulk.enlist(log);
-    }
+    let wait = if is_in_arena && after != AckAfter::Flush { Wait::Behind } else { Wait::Awaited };
+    store.bulk.enlist(log, &mut state.loose, wait, data.len(), || store.disk.now());
     let (from, held_bytes) = (entry.position.get() as u32, journal.room_for(data.len()));
     let run = Run { segment_base: entry.segment_base, from, to: from + data.len() as u32, after: anchor, held_bytes, is_in_arena };
     journal.hold(state.loose.add(run, 2 * store.disk.alignment()));
-    if !is_in_arena || after == AckAfter::Flush || journal.is_arena_due() {
+    if class != DurabilityClass::Durable && journal.is_arena_due() {
         store.bulk.hasten();
     }
     let due = arena_share.and_then(|share| store.bulk.brake.borrow_mut().due(share, data.len(), || store.disk.now()));

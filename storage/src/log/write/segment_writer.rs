@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use coreline_wire::ids::Offset;
 
+use super::bulk::meter;
 use crate::error::StorageResult;
 use crate::io::{Disk, DiskBuffer, DiskFile, Gathered, OpenMode};
 use crate::limits::ALIGNMENT_MIN;
@@ -64,6 +65,7 @@ pub(super) async fn write_to<D: Disk>(
     };
     store.poison.guard_unless_full(written)?;
     store.segment_bytes_written.update(|before| before + bytes.buffer.len() as u64);
+    meter::report_if_due(store);
     if let Some(bytes) = Rc::into_inner(bytes) {
         store.open.buffers().put(bytes.buffer);
     }

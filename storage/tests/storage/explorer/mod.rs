@@ -25,6 +25,8 @@ use workload::World;
 pub(crate) const FOLLOWER_SEEDS: u64 = 1_000_000;
 /// Added to a seed of either kind: batches of a few blocks bypass the journal.
 pub(crate) const BULK_SEEDS: u64 = 500_000;
+/// The same for short runs: they are placed or not, as if the disk's bandwidth came and went.
+pub(crate) const SHORT_SEEDS: u64 = 750_000;
 
 /// How much is looked at.
 #[derive(Clone, Copy, Debug)]

@@ -10,6 +10,7 @@ use coreline_storage::cleaner::compaction::CompactionConfig;
 use coreline_storage::config::{Bypass, CleanupPolicy, DurabilityClass};
 use coreline_storage::io::sim::{Rng, SimDisk};
 use coreline_storage::journal::SyncMode;
+use coreline_storage::space::bandwidth::ShortRuns;
 use coreline_storage::{AppendContext, AppendError, AppendOrigin, CleanedStats, Log, LogConfig, Store, StoreConfig};
 use coreline_wire::ids::{LeaderEpoch, Offset};
 use coreline_wire::record::batch::{patch_base_offset, patch_leader_epoch};
@@ -18,7 +19,7 @@ use coreline_wire::{TopicId, TopicPartition};
 use futures_lite::future::{or, pending, yield_now, zip};
 
 use super::history::{Batch, Histories, Line, LogHistory};
-use super::{BULK_SEEDS, FOLLOWER_SEEDS, check, compacted};
+use super::{BULK_SEEDS, FOLLOWER_SEEDS, SHORT_SEEDS, check, compacted};
 
 const SLOTS: usize = 4;
 
@@ -39,6 +40,8 @@ pub(crate) struct Setup {
     producers: u64,
     /// All slots but the first are followers.
     has_followers: bool,
+    /// The decision about short runs is imposed, and changes at random.
+    has_short_runs: bool,
 }
 
 impl Setup {
@@ -90,7 +93,7 @@ impl Setup {
         let keys_bytes = [1 << 20, 1 << 20, 240, 0][rng.below(4) as usize];
         let compaction = CompactionConfig { keys_bytes, ..CompactionConfig::default() };
         let producers = [3, 3, 12][rng.below(3) as usize];
-        Setup { log, store, stores, classes, policies, keys, compaction, producers, has_followers }
+        Setup { log, store, stores, classes, policies, keys, compaction, producers, has_followers, has_short_runs: false }
     }
 
     fn make_bulk(&mut self, rng: &mut Rng) {
@@ -163,6 +166,9 @@ impl World {
         if seed % FOLLOWER_SEEDS >= BULK_SEEDS {
             setup.make_bulk(&mut rng);
         }
+        if seed % FOLLOWER_SEEDS >= SHORT_SEEDS {
+            (setup.store.bypass, setup.has_short_runs) = (Bypass::Auto, true);
+        }
         let slots: Vec<_> = (0..SLOTS).map(|slot| tp(slot, 0)).collect();
         let histories = slots.iter().map(|tp| (*tp, LogHistory::new(0))).collect();
         World {
@@ -206,7 +212,7 @@ impl World {
     fn phase(&self) -> Phase {
         let compacts = self.setup.policies.iter().any(|p| p.compact);
         match self.below(12) {
-            3 | 8..=10 if self.setup.store.bypass != Bypass::Auto => Phase::Bulk(self.below(30)),
+            3 | 8..=10 if self.setup.store.bypass != Bypass::Auto || self.setup.has_short_runs => Phase::Bulk(self.below(30)),
             0..=3 if compacts => Phase::Keyed(5 + self.below(25)),
             0..=5 => Phase::Mixed(self.below(60)),
             6 => Phase::Tiny(self.below(40)),
@@ -256,6 +262,7 @@ pub(crate) async fn live(world: &World, disk: &SimDisk) -> Result<CleanedStats, 
             _ => (0..1 + world.below(3)).map(|_| world.phase()).collect(),
         };
         for phase in phases {
+            life.decide_short_runs(100);
             life.phase(phase).await?;
             if world.setup.has_followers && world.percent(70) {
                 life.fail_over().await?;
@@ -306,6 +313,14 @@ impl Life<'_> {
     fn note_acked(&self, tp: TopicPartition, end: i64) {
         let event = self.event();
         self.world.with(tp, |h| h.acked.push((event, end)));
+    }
+
+    fn decide_short_runs(&self, percent: u64) {
+        if self.world.setup.has_short_runs && self.world.percent(percent) {
+            let choices = [ShortRuns::Placed, ShortRuns::Placed, ShortRuns::Placed, ShortRuns::ByClass, ShortRuns::Journaled];
+            let decision = choices[self.world.below(choices.len() as u64) as usize];
+            self.stores.iter().for_each(|store| store.impose(decision));
+        }
     }
 
     /// Runs `body` beside the background tasks of the stores.
@@ -383,7 +398,9 @@ impl Life<'_> {
                 let is_burst = world.percent(30);
                 for _ in 0..steps {
                     let tp = self.any();
-                    let bytes_max = [500, 20_000, 150_000, 400_000][world.below(4) as usize];
+                    self.decide_short_runs(10);
+                    let sizes = if world.setup.has_short_runs { [500, 8_000, 20_000, 30_000] } else { [500, 20_000, 150_000, 400_000] };
+                    let bytes_max = sizes[world.below(4) as usize];
                     self.append(tp, bytes_max.min(u64::from(world.setup.log.segment_bytes) * 3 / 4)).await?;
                     match world.below(4) {
                         _ if is_burst => {}

@@ -19,6 +19,7 @@ use coreline_storage::io::DirectDisk;
 use coreline_storage::io::sim::Rng;
 use coreline_storage::journal::SyncMode;
 use coreline_storage::planted::{Bug, plant};
+use coreline_storage::space::bandwidth::ShortRuns;
 use coreline_storage::{AppendError, Log, LogConfig, ReadSpan, Store, StoreConfig, recover};
 use coreline_wire::ids::Offset;
 use coreline_wire::record::ValidBatch;
@@ -28,7 +29,8 @@ use futures_util::future::{join_all, join3};
 use crate::durability::{batch, context, tp};
 use device::{Device, FileSystem};
 
-const LOGS: usize = 3;
+/// Logs of the route with the most.
+const LOGS: usize = 24;
 /// Images of one load. More would make the logs long, which each check reads whole.
 const IMAGES_PER_LOAD: usize = 8;
 const BATCHES_MAX: i64 = 400;
@@ -38,6 +40,8 @@ enum Route {
     Journal,
     Placed,
     Behind,
+    /// Short runs of many logs are placed, as on a disk that is short of bandwidth.
+    Short,
 }
 
 /// One run of a store.
@@ -64,7 +68,11 @@ impl Load {
             journal_file_bytes: 2 << 20,
             journal_bytes_max: 32 << 20,
             journal_sync_mode: [SyncMode::Dsync, SyncMode::Flush][self.seed as usize % 2],
-            bypass: if self.route == Route::Journal { Bypass::Never } else { Bypass::From(20_000) },
+            bypass: match self.route {
+                Route::Journal => Bypass::Never,
+                Route::Placed | Route::Behind => Bypass::From(20_000),
+                Route::Short => Bypass::Auto,
+            },
             shared_memory_bytes: 1 << 20,
             arena_bytes: 2 << 20,
             tail_budget_bytes: 8 << 20,
@@ -75,6 +83,10 @@ impl Load {
         }
     }
 
+    fn logs(self) -> usize {
+        if self.route == Route::Short { LOGS } else { 3 }
+    }
+
     fn log_config(self) -> LogConfig {
         let durability = if self.route == Route::Behind { DurabilityClass::Replicated } else { DurabilityClass::Durable };
         LogConfig { durability, segment_bytes: 3 << 20, ..LogConfig::default() }
@@ -83,7 +95,8 @@ impl Load {
     /// Small batches among the large ones make a log change between the journal and the other route.
     fn batch(self, log: usize, offset: i64) -> ValidBatch {
         let mut rng = Rng::new(self.seed << 32 | (log as u64) << 24 | offset as u64);
-        let bytes = if rng.percent(30) { 1 + rng.below(3000) } else { 20_000 + rng.below(60_000) };
+        let large = if self.route == Route::Short { 5_000 } else { 20_000 };
+        let bytes = if rng.percent(30) { 1 + rng.below(3000) } else { large + rng.below(3 * large) };
         batch(offset as u64 * LOGS as u64 + log as u64, bytes as usize)
     }
 
@@ -119,8 +132,11 @@ impl Load {
     async fn run_store(self, root: &Path, progress: &Progress) {
         let memory_dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let store = self.open(root, Some(memory_dir.path())).await.unwrap();
+        if self.route == Route::Short {
+            store.impose(ShortRuns::Placed);
+        }
         let producers = async {
-            join_all((0..LOGS).map(|index| self.produce(&store, index, progress))).await;
+            join_all((0..self.logs()).map(|index| self.produce(&store, index, progress))).await;
             store.shutdown().await
         };
         let (stopped, journal, flusher) = join3(producers, store.run_journal(), store.run_flusher()).await;
@@ -130,7 +146,7 @@ impl Load {
 
     async fn check_image(self, root: &Path, promised: [i64; LOGS]) -> Result<(), String> {
         let store = self.open(root, None).await?;
-        for (index, promised) in promised.into_iter().enumerate() {
+        for (index, promised) in promised.into_iter().enumerate().take(self.logs()) {
             let log = store.open_log(tp(index as i32), self.log_config()).await.map_err(|error| error.to_string())?;
             let end = log.log_end_offset().get();
             if end < promised {
@@ -202,7 +218,7 @@ fn number(name: &str, default: u64) -> u64 {
 #[test]
 #[ignore = "needs root, loop devices, mkfs.ext4 and mkfs.xfs"]
 fn every_durable_record_is_in_every_image() {
-    let routes = [Route::Journal, Route::Placed, Route::Behind];
+    let routes = [Route::Journal, Route::Placed, Route::Behind, Route::Short];
     let loads = number("POWER_CUTS", 200).div_ceil((IMAGES_PER_LOAD * routes.len()) as u64);
     let first = number("CORELINE_SEED", 0);
     for file_system in [FileSystem::Ext4, FileSystem::Xfs] {
@@ -220,8 +236,12 @@ fn every_durable_record_is_in_every_image() {
 #[test]
 #[ignore = "needs root, loop devices, mkfs.ext4 and mkfs.xfs"]
 fn an_acknowledgement_that_comes_too_early_is_found() {
-    let planted =
-        [(Route::Journal, Bug::JournalFlushSkipped), (Route::Placed, Bug::PlacedBeforeSync), (Route::Behind, Bug::PlacedBeforeSync)];
+    let planted = [
+        (Route::Journal, Bug::JournalFlushSkipped),
+        (Route::Placed, Bug::PlacedBeforeSync),
+        (Route::Behind, Bug::PlacedBeforeSync),
+        (Route::Short, Bug::PlacedBeforeSync),
+    ];
     for file_system in [FileSystem::Ext4, FileSystem::Xfs] {
         for (route, bug) in planted {
             // These seeds have a journal with separate flushes, and hardly a checkpoint.

@@ -260,10 +260,24 @@ pub struct ShardSamples {
     pub busy: f64,
     /// The share in which it was ready while its CPU ran another thread.
     pub cpu_wait: f64,
+    /// When the bandwidth of a disk of its node was used up; `None` if never, and from an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saturated: Option<Saturated>,
     /// Tasks that held it for a millisecond or more.
     pub pauses: Vec<Pause>,
     /// It has not answered, so its newest requests are missing.
     pub silent: bool,
+}
+
+/// The times in which the bandwidth of a disk was used up.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Saturated {
+    /// Their share of the sampled time, 0 to 1.
+    pub share: f64,
+    /// What the disk took in them.
+    pub bytes_per_s: f64,
+    /// The bytes that it got for each byte of records.
+    pub amplification: f64,
 }
 
 /// The requests of one band.

@@ -57,6 +57,22 @@ fn few_requests_have_no_high_percentiles_and_a_queue_does_not_hide_its_cause() {
 }
 
 #[test]
+fn a_saturated_disk_is_named_only_if_requests_have_waited_for_it() {
+    let verdict = |stage, share| {
+        let mut samples = two_nodes();
+        add(&mut samples, (1, 0), 1_000, "c", &[(stage, 80_000)]);
+        samples.nodes[1].shards[0].saturated = Some(samples::Saturated { share, bytes_per_s: 39.6e6, amplification: 1.137 });
+        analyze(&samples, Api::Produce).verdict.unwrap()
+    };
+    let full = verdict("journal_wait", 0.9);
+    let wanted = "The bandwidth of that node's disk was used up 90 % of the time: it took 40 MB/s, 1.14 bytes for each byte of records.";
+    assert!(full.sentence.ends_with(wanted) && full.next.contains("add disks or nodes"), "{full:?}");
+    for other in [verdict("journal_wait", 0.01), verdict("replica_wait", 0.9)] {
+        assert!(!other.sentence.contains("bandwidth") && !other.next.contains("add disks"), "{other:?}");
+    }
+}
+
+#[test]
 fn one_hiccup_does_not_hide_a_lasting_cause() {
     let mut samples = two_nodes();
     add(&mut samples, (0, 0), 99, "c", &[("replica_wait", 50_000)]);

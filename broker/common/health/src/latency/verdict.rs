@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::bands::{Counts, Ranked, Stack, StageShare, ranked};
 use super::report::SlowRow;
-use super::samples::{Api, Band, NodeSamples, ShardSamples, StandstillCause};
+use super::samples::{Api, Band, NodeSamples, Saturated, ShardSamples, StandstillCause};
 use super::standstill::StandstillRow;
 use super::{show_share, show_us};
 
@@ -112,6 +112,8 @@ const MOSTLY: f64 = 0.6;
 const SLOW_US: u64 = 1_000;
 /// A shard that waits for its CPU for this share of the time does not have it to itself.
 const SHARED_CPU: f64 = 0.1;
+/// A disk that is saturated for this share of the time has the slowest 1 % of the requests then.
+const SATURATED: f64 = 0.05;
 
 pub(super) fn judge(
     nodes: &[NodeSamples],
@@ -169,6 +171,14 @@ pub(super) fn judge(
         verdict.sentence +=
             &format!(" The rest of the slowest 10 % took {}, mostly waiting for {}.", show_us(behind.mean_us), other.words());
     }
+    if let Some(disk) = saturated(&verdict, &node.shards[usize::from(shard.key)]) {
+        verdict.sentence += &format!(
+            " The bandwidth of that node's disk was used up {} of the time: it took {:.0} MB/s, {:.2} bytes for each byte of records.",
+            show_share(disk.share),
+            disk.bytes_per_s / 1e6,
+            disk.amplification
+        );
+    }
     verdict.next = next(&verdict, &node.shards[usize::from(shard.key)]);
     if let Some(row) = standstills.iter().find(|row| Some(*row) == explaining || row.outweighs(&verdict)) {
         lead_with(&mut verdict, row, Some(row) == explaining);
@@ -215,10 +225,20 @@ fn sentence(verdict: &Verdict, requests: u64, place: &str) -> String {
     format!("{who} took {} and spent {} {doing} ({}), {place}.{names}", show_us(verdict.mean_us), show_share(verdict.share), verdict.stage)
 }
 
+/// The times in which the disk's bandwidth was used up, if they explain the verdict.
+fn saturated(verdict: &Verdict, shard: &ShardSamples) -> Option<Saturated> {
+    shard.saturated.filter(|disk| verdict.cause == Cause::SlowDisk && disk.share >= SATURATED)
+}
+
 fn next(verdict: &Verdict, shard: &ShardSamples) -> String {
     let node = verdict.node;
     match verdict.cause {
         _ if verdict.mean_us < SLOW_US => "if clients see much more, check their batching and the network".into(),
+        Cause::SlowDisk if saturated(verdict, shard).is_some() => {
+            format!(
+                "let producers compress, or add disks or nodes; if the disk of node {node} should be faster, check its cap and what else uses it"
+            )
+        }
         Cause::SlowDisk => format!("check the disk of node {node} and what else uses it, for example with `iostat -x 1`"),
         Cause::SlowFollower => "check the follower's disk and CPU and the network to it, and run `coreline cluster health`".into(),
         Cause::BusyShard if shard.cpu_wait >= SHARED_CPU => {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use coreline_health::latency::samples::{
     self, Api, BANDS, Band, INTERVAL_MS, Interval, KEPT_MS, NodeSamples, Scope, Scoped, ShardSamples, SlowRequest, StageTimes, Window,
 };
+use coreline_storage::space::bandwidth::Saturation;
 
 use crate::stage::{STAGE_COUNT, Stage, StageStamps};
 
@@ -87,6 +88,8 @@ pub struct Load {
     pub worked: Duration,
     /// For how long it waited for its CPU.
     pub without_cpu: Duration,
+    /// When the bandwidth of the node's disks was used up, added up over them.
+    pub saturation: Saturation,
     /// Its longest pauses.
     pub pauses: Vec<Pause>,
 }
@@ -222,6 +225,11 @@ impl Sample {
             bands: self.rows.iter().filter(|row| row.key.0 == shard).map(band).collect(),
             busy: share(load.worked),
             cpu_wait: share(load.without_cpu),
+            saturated: (!load.saturation.time.is_zero()).then(|| samples::Saturated {
+                share: share(load.saturation.time),
+                bytes_per_s: load.saturation.written_bytes as f64 / load.saturation.time.as_secs_f64(),
+                amplification: load.saturation.written_bytes as f64 / load.saturation.appended_bytes.max(1) as f64,
+            }),
             pauses: load.pauses.iter().map(pause).collect(),
             silent: false,
         }
@@ -251,6 +259,7 @@ impl Load {
         self.sampled += other.sampled;
         self.worked += other.worked;
         self.without_cpu += other.without_cpu;
+        self.saturation = self.saturation.and(other.saturation);
         other.pauses.iter().for_each(|pause| pause.add_to(&mut self.pauses));
     }
 }

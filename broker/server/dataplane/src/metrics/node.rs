@@ -28,7 +28,7 @@ fn combine(gauge: Gauge, a: i64, b: i64) -> i64 {
         // All shards see the same disk, and report 0 until they have looked.
         Gauge::DiskFreeBytes if a > 0 && b > 0 => a.min(b),
         Gauge::OldestTransaction | Gauge::ReplicaLagMax | Gauge::SpaceLow | Gauge::LongestTurn => a.max(b),
-        Gauge::SlowFollowers | Gauge::BackgroundBudget => a.max(b),
+        Gauge::SlowFollowers | Gauge::BackgroundBudget | Gauge::WriteAmplification => a.max(b),
         Gauge::ReplicatedCostP50 | Gauge::ReplicatedCostP99 | Gauge::DurableCostP50 | Gauge::DurableCostP99 => a.max(b),
         _ => a.saturating_add(b),
     }

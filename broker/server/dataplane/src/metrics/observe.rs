@@ -21,6 +21,9 @@ impl ShardMetrics {
         self.total(Counter::JournalRouteBytes, stats.journaled_bytes);
         self.total(Counter::PlacedRouteBytes, stats.placed_bytes - stats.behind_bytes);
         self.total(Counter::BehindRouteBytes, stats.behind_bytes);
+        // Every shard of a disk has the same time, which must count once in their sum.
+        self.total(Counter::DiskSaturated, if self.shard() == 0 { stats.saturated.as_millis() as u64 } else { 0 });
+        self.set(Gauge::WriteAmplification, (stats.amplification * 1e3) as i64);
         self.total(Counter::DamagedBlocks, stats.damaged_blocks);
         self.total(Counter::CheckedBytes, stats.checked_bytes);
         self.total(Counter::ChecksumsRebuilt, stats.sidecars_rebuilt);

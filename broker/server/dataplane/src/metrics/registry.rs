@@ -128,6 +128,8 @@ metrics! {
         PlacedRouteBytes = "coreline_route_placed_bytes_total",
         /// Bytes of records that were acknowledged from shared memory, and written behind.
         BehindRouteBytes = "coreline_route_behind_bytes_total",
+        /// Time in which writes queued up because the bandwidth of the disk was used up; on shard 0. Of several disks, the most.
+        DiskSaturated = "coreline_disk_saturated_seconds_total" / 1_000,
         /// Appends that waited because the journal or the tail memory was full.
         AppendWaits = "coreline_append_waits_total",
         /// Tasks that ran for 2 ms or longer without yielding the shard.
@@ -296,6 +298,8 @@ metrics! {
         TierTroubledPartitions = "coreline_tier_troubled_partitions",
         /// Free bytes in the data directory's file system as of at most 10 s ago; 0 while writes find no room.
         DiskFreeBytes = "coreline_disk_free_bytes",
+        /// Bytes written to journals and segments for each byte of records in about the last minute; of several disks, the highest.
+        WriteAmplification = "coreline_disk_write_amplification" / 1_000,
         /// 1 while produce requests are rejected because disk space is low.
         SpaceLow = "coreline_disk_space_low",
         /// Quota entities (users, client ids, pairs of them, addresses) with measured usage, for the whole process; reported by shard 0.

@@ -2,7 +2,7 @@
 //!
 //! Work is split into windows of a file. Windows that a consumer waits for are read first. Windows that it will need next are read ahead
 //! within a budget of bytes, and skipped beyond it. Consumers that need the same window share one read, even across shards. Beside
-//! producers the device gets small requests, and none while a journal write is in flight, because producers have priority, up to the
+//! producers the device gets small requests, and none while it has a journal write in flight, because producers have priority, up to the
 //! limits of [`ReadThrottle`]. While no window is being read, records in the page cache are served without taking a lock.
 
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use coreline_storage::io::in_flight::{Watched, Work};
-use coreline_storage::io::{JournalIo, ReadThrottle};
+use coreline_storage::io::{Journals, ReadThrottle};
 use futures_channel::oneshot;
 use hashbrown::HashMap;
 use nix::errno::Errno;
@@ -222,10 +222,10 @@ impl Job {
 
 /// Reads a range into the page cache and waits for all of it. Stops at the end of the file without an error.
 fn read_in(file: BorrowedFd<'_>, from: u64, to: u64, null: Option<&File>, throttle: &mut ReadThrottle) -> Result<(), Errno> {
-    let mut at = from;
+    let (mut at, journals) = (from, Journals::beside(file));
     while at < to {
-        let end = to.min(at + throttle.piece_bytes(JournalIo::begun(), time::now()) as u64);
-        throttle.give_way(end - at);
+        let end = to.min(at + ReadThrottle::piece_bytes(journals) as u64);
+        throttle.give_way(journals, end - at);
         let _watched = Watched::begin(Work::Read);
         if !read_piece(file, at, end, null)? {
             break;

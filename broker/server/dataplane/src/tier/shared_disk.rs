@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
-use coreline_storage::io::{JournalIo, ReadThrottle};
+use coreline_storage::io::{Journals, ReadThrottle};
 use coreline_tier::steps::{Access, Pacer};
 
 use crate::time;
@@ -26,15 +26,14 @@ thread_local! {
 
 /// The pacer for a store. Only the threads that call the store look at it.
 pub(super) fn pacer(store: PathBuf, data_dirs: Vec<PathBuf>) -> Pacer {
-    let (is_shared, uploaded_until_us) = (OnceLock::new(), AtomicU64::new(0));
+    let (shared, uploaded_until_us) = (OnceLock::new(), AtomicU64::new(0));
     Arc::new(move |access, bytes| {
         let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
-        if !*is_shared.get_or_init(|| device(&store).is_some_and(|own| data_dirs.iter().any(|dir| device(dir) == Some(own)))) {
-            return bytes;
-        }
+        let find = || device(&store).filter(|own| data_dirs.iter().any(|dir| device(dir) == Some(*own))).map(Journals::on_device);
+        let Some(journals) = *shared.get_or_init(find) else { return bytes };
         let now_us = time::monotonic_us();
         let gives_way = access == Access::Read || uploaded_until_us.load(Relaxed) <= now_us + LEAD_US;
-        let step = if gives_way { give_way(bytes) } else { bytes };
+        let step = if gives_way { give_way(journals, bytes) } else { bytes };
         if access == Access::Write {
             let _ = uploaded_until_us.fetch_update(Relaxed, Relaxed, |until_us| Some(after_upload(until_us, step, now_us)));
         }
@@ -42,12 +41,10 @@ pub(super) fn pacer(store: PathBuf, data_dirs: Vec<PathBuf>) -> Pacer {
     })
 }
 
-fn give_way(bytes: usize) -> usize {
-    THROTTLE.with_borrow_mut(|throttle| {
-        let step = bytes.min(throttle.piece_bytes(JournalIo::begun(), time::now()));
-        throttle.give_way(step as u64);
-        step
-    })
+fn give_way(journals: &Journals, bytes: usize) -> usize {
+    let step = bytes.min(ReadThrottle::piece_bytes(journals));
+    THROTTLE.with_borrow_mut(|throttle| throttle.give_way(journals, step as u64));
+    step
 }
 
 /// When the uploads so far would have ended at the gentle rate.

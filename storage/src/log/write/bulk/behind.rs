@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-/// A log is busy with so many bytes in a window. That is one round of the binder, and its run is then worth placing.
-const BUSY_BYTES: usize = 128 << 10;
-const WINDOW_MS: i64 = 100;
+use super::gather::{BEHIND_MAX, BEHIND_MIN};
+use super::pace::{LONG_BYTES, SHORT_BYTES};
+
+/// A log gathers a short run with so many bytes in the longest wait for a round. The half more is for the rounds that come sooner.
+const GATHERED_BYTES: usize = SHORT_BYTES * 3 / 2;
 /// While the device keeps up, one round is written and the next one collects, each a quarter of the arena.
-const FREE_SHARE: f64 = 0.5;
+pub(super) const FREE_SHARE: f64 = 0.5;
 /// Halfway from there to a full arena, producers get the rate of the last round, and at most this one. They get nine times as much at
 /// 55 %, and a ninth at 95 %.
 const HALFWAY_BYTES_PER_S_MAX: f64 = 400e6;
@@ -18,21 +20,40 @@ const BRAKE_MAX: Duration = Duration::from_millis(50);
 /// The recent appends of one log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Intake {
-    window: i64,
-    bytes: usize,
-    was_busy: bool,
+    long: Window,
+    short: Window,
 }
 
 impl Intake {
-    /// Counts a batch, and says whether the log is busy in this window or was in the one before.
+    /// Counts a batch, and says whether the log gets a long run in the shortest wait for a round.
+    #[inline]
     pub(crate) fn is_busy_with(&mut self, bytes: usize, now_ms: i64) -> bool {
-        let window = now_ms / WINDOW_MS;
-        if window != self.window {
-            let was_busy = window - self.window == 1 && self.bytes >= BUSY_BYTES;
-            *self = Intake { window, bytes: 0, was_busy };
+        self.long.reaches(LONG_BYTES, bytes, now_ms / BEHIND_MIN.as_millis() as i64)
+    }
+
+    /// The same for a short run in the longest wait.
+    #[inline]
+    pub(crate) fn gathers_with(&mut self, bytes: usize, now_ms: i64) -> bool {
+        self.short.reaches(GATHERED_BYTES, bytes, now_ms / BEHIND_MAX.as_millis() as i64)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Window {
+    number: i64,
+    bytes: usize,
+    has_reached_before: bool,
+}
+
+impl Window {
+    /// Counts bytes in the window with this number, and says whether that or the one before has `least`.
+    #[inline]
+    fn reaches(&mut self, least: usize, bytes: usize, number: i64) -> bool {
+        if number != self.number {
+            *self = Window { number, bytes: 0, has_reached_before: number - self.number == 1 && self.bytes >= least };
         }
         self.bytes = self.bytes.saturating_add(bytes);
-        self.was_busy || self.bytes >= BUSY_BYTES
+        self.has_reached_before || self.bytes >= least
     }
 }
 
@@ -89,6 +110,15 @@ mod tests {
         assert!(intake.is_busy_with(1_000_000, 1250));
         assert!(!intake.is_busy_with(100, 1400), "after a pause");
         assert!(!intake.is_busy_with(100, 0), "the clock was set back");
+    }
+
+    #[test]
+    fn a_log_gathers_short_runs_from_12_kib_a_second_on() {
+        let gathering = |bytes| {
+            let mut intake = Intake::default();
+            (0..50).filter(|step| intake.gathers_with(bytes, 100 * step)).count()
+        };
+        assert_eq!([1_200, 1_250, 16_000].map(gathering), [0, 41, 50]);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The task that gives loose batches their journal entries, in rounds: the group commit of bulk data.
 //!
-//! A round takes all loose runs, writes and flushes the long ones side by side, and pushes the entries together, so that they share a
-//! frame. If producers wait for that frame, so does the next round. The binder needs neither the checkpoint lock nor new room in the
-//! journal, so whoever holds the lock may wait for it.
+//! A round takes the loose runs, writes and flushes those that are worth it side by side, and pushes the entries together, so that they
+//! share a frame. If producers wait for that frame, so does the next round. The binder needs neither the checkpoint lock nor new room in
+//! the journal, so whoever holds the lock may wait for it.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -14,8 +14,11 @@ use coreline_wire::record::BatchHeader;
 use futures_util::future::select;
 use futures_util::stream::{self, StreamExt};
 
+use super::Waiting;
+use super::behind::FREE_SHARE;
+use super::gather::{BEHIND_LATE, runs_at_once};
 use super::loose::Run;
-use super::pace::Streak;
+use super::pace::{PLACED_BYTES_MIN, Streak};
 use super::placed::Placed;
 use super::settle::BoundRun;
 use crate::error::{StorageError, StorageResult};
@@ -29,20 +32,12 @@ use crate::log::write::segment_writer::{Ahead, SegmentWrite, Until, gather, rese
 pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Infallible> {
     let bulk = &store.bulk;
     loop {
-        while bulk.waiting.borrow().is_empty() {
-            bulk.work.changed(bulk.work.generation()).await;
-        }
-        let urgent = async {
-            while !bulk.is_urgent.get() {
-                bulk.work.changed(bulk.work.generation()).await;
-            }
-        };
-        select(pin!(urgent), pin!(async { store.disk.sleep(UNAWAITED_DELAY).await })).await;
+        let takes_all = until_due(store).await;
         bulk.is_urgent.set(false);
         bulk.rounds_begun.set(bulk.rounds_begun.get() + 1);
         let placed_before = bulk.placed_bytes.get();
         // Boxed, so that a store without bulk data does not pay for the size of this future.
-        let awaited_frame = Box::pin(round(store)).await?;
+        let awaited_frame = Box::pin(round(store, takes_all)).await?;
         bulk.rounds_done.set(bulk.rounds_begun.get());
         bulk.progress.notify();
         if bulk.placed_bytes.get() / SPACE_LOOK_BYTES > placed_before / SPACE_LOOK_BYTES {
@@ -56,46 +51,109 @@ pub(crate) async fn run<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Infallib
     }
 }
 
-/// Returns the frame with the entries, if acknowledgements wait for it.
-async fn round<D: Disk>(store: &ShardLogs<D>) -> StorageResult<Option<Ticket>> {
-    let (logs, arena_end) = (store.bulk.waiting.take(), store.journal.arena_end());
-    let mut runs = Vec::with_capacity(logs.len());
-    for log in &logs {
-        runs.extend(log.state.borrow_mut().loose.runs.drain(..).map(|run| (log, run, None)));
+/// Waits for the next round. True if that takes the batches in the arena too.
+async fn until_due<D: Disk>(store: &ShardLogs<D>) -> bool {
+    let bulk = &store.bulk;
+    let mut seen_bytes = 0;
+    loop {
+        let (since, now) = (bulk.work.generation(), store.disk.now());
+        let (awaited, behind) = (bulk.awaited.borrow().gathered(), bulk.behind.borrow().gathered());
+        let behind_until = behind.map(|behind| behind.behind_until(now));
+        if bulk.is_urgent.get() || behind_until == Some(None) {
+            return true;
+        }
+        let until = match awaited {
+            Some(awaited) => {
+                let is_growing = awaited.bytes > std::mem::replace(&mut seen_bytes, awaited.bytes);
+                let until = awaited.awaited_until(now).filter(|_| is_growing && bulk.pace.borrow().places_short(false));
+                if until.is_none() {
+                    return behind.is_none();
+                }
+                until
+            }
+            None => behind_until.flatten(),
+        };
+        match until {
+            Some(until) => drop(select(pin!(bulk.work.changed(since)), pin!(store.disk.sleep(until - now))).await),
+            None => bulk.work.changed(since).await,
+        }
     }
-    if let Some(after) = runs.iter().map(|(_, run, _)| run.after).max().filter(|_| !planted!(LooseWithoutAnchor)) {
+}
+
+/// Returns the frame with the entries, if acknowledgements wait for it.
+async fn round<D: Disk>(store: &ShardLogs<D>, takes_all: bool) -> StorageResult<Option<Ticket>> {
+    let bulk = &store.bulk;
+    let (awaited, behind) = (bulk.awaited.take(), if takes_all { bulk.behind.take() } else { Waiting::default() });
+    let arena_end = (takes_all || planted!(WaitingRunsLeaveArena)).then(|| store.journal.arena_end());
+    let mut runs = Vec::with_capacity(awaited.logs.len() + behind.logs.len());
+    for log in awaited.logs.iter().chain(&behind.logs) {
+        let loose = &mut log.state.borrow_mut().loose;
+        let is_short = loose.is_short;
+        runs.extend(loose.take_runs().map(|run| Taken { log, run, is_short, entry: None }));
+    }
+    if let Some(after) = runs.iter().map(|taken| taken.run.after).max().filter(|_| !planted!(LooseWithoutAnchor)) {
         store.journal.wait(after).await?;
     }
-    let files = store.bulk.raise(&store.bulk.uses_files);
-    let is_awaited = runs.iter().any(|(_, run, _)| !run.is_in_arena);
-    let at_once = if is_awaited { RUNS_AT_ONCE } else { UNAWAITED_RUNS_AT_ONCE };
-    let arena_bytes: usize = runs.iter().filter(|(_, run, _)| run.is_in_arena).map(|(_, run, _)| (run.to - run.from) as usize).sum();
-    let began = (arena_bytes > 0).then(|| store.disk.now());
-    let placing = stream::iter(&mut runs).for_each_concurrent(at_once, async |(log, run, placed)| {
-        if let Some(entry) = describe(store, log, run) {
-            // A failed device has poisoned the store. After any other error, such as a full disk, the journal takes a copy.
-            *placed = place(store, log, run).await.ok().map(|()| entry);
-        }
-    });
-    placing.await;
-    drop(files);
-    if let Some(began) = began {
-        store.bulk.brake.borrow_mut().note_round(arena_bytes, store.disk.now().saturating_sub(began));
+    let is_awaited = runs.iter().any(|taken| !taken.run.is_in_arena);
+    let arena_bytes: usize = runs.iter().filter(|taken| taken.run.is_in_arena).map(|taken| taken.run.bytes()).sum();
+    let late_at = behind.gathered().map_or(Duration::MAX, |behind| behind.since + BEHIND_LATE);
+    let began = store.disk.now();
+    place_all(store, &mut runs, is_awaited, late_at).await;
+    let ended = store.disk.now();
+    // Producers that write behind feel a round only when it is late, or slows them down.
+    if is_awaited || ended >= late_at || store.journal.arena_share() > FREE_SHARE {
+        store.journal.note_wait(ended.saturating_sub(began));
     }
+    bulk.brake.borrow_mut().note_round(arena_bytes, ended.saturating_sub(began));
     store.poison.check()?;
-    for (index, (log, run, placed)) in runs.into_iter().enumerate() {
+    for (index, taken) in runs.into_iter().enumerate() {
         store.give_way(index).await;
-        bind(store, log, &run, placed)?;
-        store.journal.give_back(run.held_bytes);
+        let held_bytes = taken.run.held_bytes;
+        bind(store, taken)?;
+        store.journal.give_back(held_bytes);
     }
-    store.journal.bound_arena(arena_end);
+    if let Some(end) = arena_end {
+        store.journal.bound_arena(end);
+    }
     Ok(is_awaited.then(|| store.journal.usage().newest))
 }
 
+/// A run in a round.
+struct Taken<'a, D: Disk> {
+    log: &'a Rc<LogInner<D>>,
+    run: Run,
+    /// See `Loose::is_short`.
+    is_short: bool,
+    /// Its `Placed` entry, once it is durable in its segment.
+    entry: Option<Vec<u8>>,
+}
+
+/// Places the runs that are worth it. Those of the arena have waited long enough at `late_at`.
+async fn place_all<D: Disk>(store: &ShardLogs<D>, runs: &mut [Taken<'_, D>], is_awaited: bool, late_at: Duration) {
+    let _files = store.bulk.raise(&store.bulk.uses_files);
+    let bytes = runs.iter().map(|taken| taken.run.bytes()).sum();
+    let at_once = runs_at_once(runs.len(), bytes, is_awaited, store.config.open_files_max);
+    let in_turns = stream::iter(runs.iter_mut().enumerate()).then(async |(index, taken)| {
+        store.give_way(index).await;
+        taken
+    });
+    let placing = in_turns.for_each_concurrent(at_once, async |taken| {
+        let is_in_time = taken.run.is_in_arena && store.disk.now() < late_at;
+        let least_bytes = store.bulk.pace.borrow().run_bytes_min(taken.is_short, is_in_time);
+        let Some(entry) = describe(store, taken.log, &taken.run, least_bytes) else { return };
+        // A failed device has poisoned the store. After any other error, such as a full disk, the journal takes a copy.
+        if place(store, taken.log, &taken.run).await.is_ok() {
+            store.bulk.meter.note_spared(taken.run.bytes() - entry.len(), taken.is_short);
+            taken.entry = Some(entry);
+        }
+    });
+    placing.await;
+}
+
 /// The `Placed` entry of a run, if placing it pays.
-fn describe<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> Option<Vec<u8>> {
-    let (state, bytes, alignment) = (log.state.borrow(), (run.to - run.from) as usize, store.disk.alignment());
-    if state.deleted || bytes < store.bulk.pace.borrow().run_bytes_min() || bytes <= run.to as usize % alignment {
+fn describe<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run, least_bytes: usize) -> Option<Vec<u8>> {
+    let (state, bytes, alignment) = (log.state.borrow(), run.bytes(), store.disk.alignment());
+    if state.deleted || bytes < least_bytes || bytes <= run.to as usize % alignment {
         return None;
     }
     let hashed = state.segments.get(run.segment_base)?.sums.marks().end;
@@ -141,7 +199,7 @@ async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> S
 }
 
 /// Pushes the entry of a run that is placed, or else its batches.
-fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed: Option<Vec<u8>>) -> StorageResult<()> {
+fn bind<D: Disk>(store: &ShardLogs<D>, Taken { log, run, is_short, entry: placed }: Taken<'_, D>) -> StorageResult<()> {
     let state = &mut *log.state.borrow_mut();
     let lone_end = state.lone_end;
     let entry = |kind, position: u32, first: &BatchHeader, last: &BatchHeader| EntryHeader {
@@ -159,6 +217,7 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
         assert!(state.deleted, "{run:?} of {} has left the memory", log.tp);
         return Ok(());
     };
+    state.loose.was_placed = placed.is_some();
     if let Some(placed) = placed {
         let ticket = store.journal.push_held(entry(EntryKind::Placed, run.from, first, last), &placed)?;
         state.tail.bind(run.segment_base, run.from, run.to, ticket);
@@ -169,7 +228,8 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
         store.bulk.placed_bytes.set(store.bulk.placed_bytes.get() + u64::from(bytes));
         if run.is_in_arena {
             store.bulk.behind_bytes.set(store.bulk.behind_bytes.get() + u64::from(bytes));
-        } else {
+        } else if !is_short && bytes as usize >= PLACED_BYTES_MIN {
+            // A short run draws no batches after it once short runs are over.
             state.loose.streak = Streak::after(bytes as usize, store.disk.now());
         }
     } else {
@@ -189,13 +249,7 @@ fn bind<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>, run: &Run, placed:
     Ok(())
 }
 
-/// Longest time that batches in the arena wait for their round.
-const UNAWAITED_DELAY: Duration = Duration::from_millis(100);
 /// The free space is looked at whenever so much more is placed.
 const SPACE_LOOK_BYTES: u64 = 8 << 20;
-/// Runs that are written at the same time.
-const RUNS_AT_ONCE: usize = 16;
-/// The same if nobody waits for the round. They keep the device busy, and a durable write of another log has little ahead of it.
-const UNAWAITED_RUNS_AT_ONCE: usize = 4;
 /// Largest write, in the flusher's chunks.
 const WRITE_CHUNKS: usize = 4;

@@ -24,11 +24,32 @@ pub(crate) struct Run {
     pub(crate) is_in_arena: bool,
 }
 
+impl Run {
+    pub(crate) fn bytes(&self) -> usize {
+        (self.to - self.from) as usize
+    }
+}
+
+/// How a loose batch waits for its round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wait {
+    /// In the arena, and nobody waits for its flush.
+    Behind,
+    /// Somebody does.
+    Awaited,
+}
+
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Loose {
     /// Those that no round has taken yet, oldest first.
     pub(crate) runs: Vec<Run>,
+    /// How the most urgent of their batches waits.
+    pub(crate) wait: Option<Wait>,
+    /// The last batch that was chosen to be loose was so only because short runs are placed.
+    pub(crate) is_short: bool,
+    /// The last run was placed.
+    pub(crate) was_placed: bool,
     /// The last but one and the last.
     anchors: [Ticket; 2],
     /// The frame with the newest image of the log's last block.
@@ -46,6 +67,12 @@ impl Loose {
     pub(crate) fn cut(&mut self) {
         assert!(self.runs.is_empty(), "a log with loose batches is cut: {:?}", self.runs);
         *self = Loose { is_barred: !planted!(BulkDuringCut), ..Loose::default() };
+    }
+
+    /// A round takes the runs.
+    pub(crate) fn take_runs(&mut self) -> impl Iterator<Item = Run> {
+        self.wait = None;
+        self.runs.drain(..)
     }
 
     /// An anchor above `covered`, if possible one that is `completed` already.

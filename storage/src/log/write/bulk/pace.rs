@@ -1,18 +1,21 @@
 //! `Pace`: decides which batches are worth placing, by the run that their log gathers. Pure.
 //!
-//! Placing saves a write and costs a flush for each log, so it pays for long runs only. Batches that wait for their acknowledgement
-//! together would be one run. They pile up when the device is the limit, whatever its speed, so nothing has to be measured.
+//! Placing saves a write and costs a flush for each log, so only long runs are worth it on every disk. Batches that wait for their
+//! acknowledgement together would be one run. Whether short runs are worth it too is a matter of the disk (`space/bandwidth.rs`).
 
 use std::time::Duration;
 
 use crate::config::{Bypass, DurabilityClass};
+use crate::space::bandwidth::ShortRuns;
 
 /// A log turns to placing when so many of its bytes wait. One producer with Java's defaults has 80 KiB in flight on any device.
-const LONG_BYTES: usize = 128 << 10;
+pub(super) const LONG_BYTES: usize = 128 << 10;
 /// So it does for one durable batch of this size. A producer with `batch.size=65536` stops up to a record short of that.
 const LARGE_BYTES: usize = 48 << 10;
 /// It turns back after a shorter run than this. Placing writes about four blocks besides the records.
-const PLACED_BYTES_MIN: usize = 32 << 10;
+pub(super) const PLACED_BYTES_MIN: usize = 32 << 10;
+/// The shortest run that saves bytes: its entry has half a block of it, and the file system logs up to a block for it.
+pub(super) const SHORT_BYTES: usize = 8 << 10;
 /// Runs are a stream from 4 MB/s on. One now and then would also wait for its anchor, and save little.
 const GAP_PER_BYTE: Duration = Duration::from_nanos(250);
 /// With a fixed setting, smaller batches stay out of the arena, because their producers are not in a hurry.
@@ -22,6 +25,8 @@ const ARENA_BYTES_MIN: usize = 8 << 10;
 #[derive(Debug)]
 pub(crate) struct Pace {
     setting: Bypass,
+    /// The last decision for the disk.
+    pub(crate) short_runs: ShortRuns,
     /// When any log of the shard last had a long run.
     last_long: Option<Duration>,
     /// The next batch is one of a run of so many bytes, and is judged by that size.
@@ -54,7 +59,7 @@ fn gap(bytes: usize) -> Duration {
 
 impl Pace {
     pub(crate) fn new(setting: Bypass) -> Pace {
-        Pace { setting, last_long: None, announced: 0 }
+        Pace { setting, short_runs: ShortRuns::default(), last_long: None, announced: 0 }
     }
 
     /// Whether a batch is to be loose, although its acknowledgement then waits for the segment's flush.
@@ -85,11 +90,27 @@ impl Pace {
         }
     }
 
-    /// The shortest run that is placed.
-    pub(crate) fn run_bytes_min(&self) -> usize {
+    /// Whether short runs are placed: those in the arena, or those that an acknowledgement waits for.
+    #[inline(always)]
+    pub(crate) fn places_short(&self, is_in_arena: bool) -> bool {
+        let is_wanted = self.short_runs == ShortRuns::Placed || is_in_arena && self.short_runs == ShortRuns::ByClass;
+        is_wanted && self.setting == Bypass::Auto
+    }
+
+    /// While they are: whether a batch makes one with those that wait before it, or its log's last run was placed. A quiet log keeps the
+    /// journal's latency.
+    pub(crate) fn makes_short_run(batch: Arrival, was_placed: bool) -> bool {
+        batch.class != DurabilityClass::Memory && (was_placed || batch.waiting_bytes + batch.bytes >= SHORT_BYTES)
+    }
+
+    /// The shortest run that is placed. `is_short`: it has become loose as a short one.
+    pub(crate) fn run_bytes_min(&self, is_short: bool, is_in_arena: bool) -> usize {
         match self.setting {
             Bypass::Never => usize::MAX,
             Bypass::From(bytes) => bytes,
+            Bypass::Auto if self.places_short(is_in_arena) => SHORT_BYTES,
+            // However long it has grown, or a log whose batches always follow loose ones would never return to the journal.
+            Bypass::Auto if is_short => usize::MAX,
             Bypass::Auto => PLACED_BYTES_MIN,
         }
     }
@@ -141,6 +162,19 @@ mod tests {
         let streak = Streak::after(400 * KIB, Duration::ZERO);
         assert_eq!(verdicts(Replicated, streak, &[(0, 1000, 0), (1, 1000, 0), (2, 16, 1000), (3, 16, 1000)]), [false, false, false, true]);
         assert_eq!(verdicts(Memory, streak, &[(0, 1000, 1000), (1, 1000, 2000)]), [false, false]);
+    }
+
+    #[test]
+    fn short_runs_are_placed_as_the_disk_says_and_never_against_a_setting() {
+        const NEVER: usize = usize::MAX;
+        let least = |setting, short_runs| {
+            let pace = Pace { short_runs, ..Pace::new(setting) };
+            [(false, false), (true, false), (true, true)].map(|(is_short, is_in_arena)| pace.run_bytes_min(is_short, is_in_arena))
+        };
+        assert_eq!(least(Bypass::Auto, ShortRuns::ByClass), [32 * KIB, NEVER, 8 * KIB]);
+        assert_eq!(least(Bypass::Auto, ShortRuns::Journaled), [32 * KIB, NEVER, NEVER]);
+        assert_eq!(least(Bypass::Auto, ShortRuns::Placed), [8 * KIB; 3]);
+        assert_eq!([Bypass::Never, Bypass::From(99)].map(|setting| least(setting, ShortRuns::Placed)), [[NEVER; 3], [99; 3]]);
     }
 
     #[test]

@@ -16,6 +16,9 @@ use crate::log::shard_logs::ShardLogs;
 use crate::log::state::{BlockHead, LogState};
 use crate::log::write::segment_writer::sum_up;
 
+/// Runs that wait for more before they settle take at most this part of the tail's budget together.
+const UNSETTLED_PART: usize = 8;
+
 /// A placed run whose entry is pushed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BoundRun {
@@ -69,7 +72,8 @@ impl Settling {
 /// The durable end of a log has moved.
 pub(crate) fn settle_if_worthwhile<D: Disk>(store: &ShardLogs<D>, log: &Rc<LogInner<D>>) {
     // Each settling leaves an entry in two queues, so it waits for several runs if they are short.
-    settle(store, log, store.config.flush_chunk_bytes as u32 / 2);
+    let own_share = store.config.tail_budget_bytes / UNSETTLED_PART / store.dirty_count().max(1);
+    settle(store, log, own_share.min(store.config.flush_chunk_bytes / 2) as u32);
 }
 
 /// Settles the runs of a log whose entries are durable, if they have `least_bytes` together or their segment is finished.

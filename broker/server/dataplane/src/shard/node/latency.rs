@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coreline_health::latency::{Api, INTERVAL_MS, NodeSamples, Scope, Window};
+use coreline_storage::space::bandwidth::Saturation;
 use futures_util::future::join_all;
 
 use crate::metrics::history::{History, Load, Part, interval_of};
@@ -38,6 +39,7 @@ struct OpenInterval {
     began: Instant,
     /// [`busy::totals`] at that time.
     totals: (Duration, Duration),
+    saturation: Saturation,
 }
 
 /// Runs on every shard until it is cancelled.
@@ -47,7 +49,8 @@ pub async fn take_samples(shard: Rc<Shard>) {
     for number in 1.. {
         poll_fn(|cx| shard.metrics.recorder().poll_in_use(cx)).await;
         let now_ms = time::now_ms();
-        let open = OpenInterval { number, at_ms: interval_of(now_ms), began: time::now(), totals: busy::totals() };
+        let open =
+            OpenInterval { number, at_ms: interval_of(now_ms), began: time::now(), totals: busy::totals(), saturation: saturation(&shard) };
         sampling.open.set(Some(open));
         clock::sleep(Duration::from_millis((open.at_ms + INTERVAL_MS - now_ms).unsigned_abs())).await;
         let part = part(&shard, open);
@@ -79,6 +82,10 @@ pub(in crate::shard) fn name_topics(shard: &Shard) {
     shard.metrics.recorder().name_topics(&|id| shard.image().topic(id).map(|topic| Arc::clone(&topic.name)));
 }
 
+fn saturation(shard: &Shard) -> Saturation {
+    shard.disks.volumes().iter().map(|volume| volume.saturation()).fold(Saturation::default(), Saturation::and)
+}
+
 fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
     name_topics(shard);
     let (worked, without_cpu) = busy::totals();
@@ -88,6 +95,7 @@ fn part(shard: &Shard, open: OpenInterval) -> Arc<Part> {
         sampled: time::now() - open.began,
         worked: worked - open.totals.0,
         without_cpu: without_cpu - open.totals.1,
+        saturation: saturation(shard).since(open.saturation),
         pauses,
     });
     Arc::new(Part { shard: shard.id.0, number: open.number, sample })
