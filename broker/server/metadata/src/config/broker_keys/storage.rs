@@ -26,7 +26,7 @@ subject! {
     /// -1 chooses by the bytes that wait in a partition; 0 means none. Coreline's own.
     journal_bypass_bytes: i64 = "journal.bypass.bytes" => Spec::new("-1").range(-1, 1024 * 1024 * 1024).unit(Unit::Bytes);
     /// More memory per shard in `journal.memory.dir`, in which the records of busy `replicated` and `memory` partitions wait for their
-    /// segment, without the journal. They are acknowledged at once and flushed within about 100 ms. The memory is taken when the first
+    /// segment, without the journal. They are acknowledged at once and flushed within about a second. The memory is taken when the first
     /// partition gets busy. -1 is an eighth of `tail.memory.bytes`, at most 32 MiB; 0 means none. Coreline's own.
     journal_bypass_memory_bytes: i64 =
         "journal.bypass.memory.bytes" => Spec::new("-1").range(-1, 256 * 1024 * 1024).unit(Unit::Bytes);
