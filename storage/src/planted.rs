@@ -139,8 +139,10 @@ LooseAfterUnshared,
 BulkDuringCut,
 /// Recovery takes batches from the arena that a cut has removed.
 CutKeepsArena,
-/// The size of a journal file is set ahead without a flush. This bug needs short runs that are placed.
+/// The size of a journal file is set ahead without a flush. This bug and the next need short runs that are placed.
 JournalSizeNotFlushed,
+/// A round leaves out the one flush that stands for those of its runs.
+RoundNotFlushed,
     /// Retention removes records above the high watermark. The broker's simulation of a cluster finds this one.
     RetentionAboveWatermark,
     /// A call that lacks a file descriptor fails instead of waiting. Found like the one before.

@@ -377,9 +377,8 @@ impl<D: Disk> Journal<D> {
 
     /// Whether new files do without zeros, because the disk has no bandwidth for them.
     pub(crate) fn spare_zeros(&self, spares: bool) {
-        if std::mem::replace(&mut self.0.state.borrow_mut().files.spares_zeros, spares) != spares {
-            self.0.wake_writer();
-        }
+        self.0.state.borrow_mut().files.spares_zeros = spares;
+        self.0.wake_writer();
     }
 
     /// Counts another wait of producers for the disk like those for frames. It has just ended.
@@ -387,7 +386,7 @@ impl<D: Disk> Journal<D> {
         self.0.state.borrow_mut().queue_time.note_wait(took, || self.0.disk.now());
     }
 
-    /// The share of `elapsed`, the time since the last call, in which such waits show a queue at the disk.
+    /// The recent share of the time in which such waits show a queue at the disk. `elapsed` has passed since the last call.
     pub(crate) fn take_queued_share(&self, elapsed: Duration) -> f64 {
         self.0.state.borrow_mut().queue_time.take_share(elapsed)
     }

@@ -134,15 +134,15 @@ impl Figures {
         self.is_queued() && self.rate >= RATE_MIN
     }
 
-    /// If the rate is the same, something else limits it, such as the disk of a follower. Then the shorter queue decides.
+    /// If the rate is the same, something else limits it, such as the load or the disk of a follower. Then the queue must be no longer.
     fn beats(self, journal: Figures) -> bool {
-        let is_relieved = journal.is_saturated() && self.queued <= journal.queued * RELIEF;
-        self.rate >= journal.rate * GAIN || is_relieved && self.rate >= journal.rate * SAME_RATE
+        let is_as_good = self.rate >= journal.rate * SAME_RATE && self.queued <= journal.queued + SAME_QUEUE;
+        self.rate >= journal.rate * GAIN || journal.is_saturated() && is_as_good
     }
 }
 
 impl Bandwidth {
-    /// Takes the report of a store, which has stood in the disk's queue for the share `queued` of the time since its last one.
+    /// Takes the report of a store, which has lately stood in the disk's queue for the share `queued` of the time.
     pub(crate) fn note(&mut self, writes: Writes, queued: f64, now: Duration) -> ShortRuns {
         let Window { began, writes: sum, queued_bytes } = &mut self.window;
         sum.appended += writes.appended;
@@ -195,10 +195,13 @@ impl Stage {
             }
             _ if last.rate < RATE_MIN => Stage::Ample,
             Stage::Ample if last.is_saturated() && last.has_short_runs => Stage::Measuring { before: last },
-            Stage::Measuring { before } if last.is_saturated() || before.beats(last) => {
+            Stage::Measuring { before } if last.is_saturated() || before.rate >= last.rate * GAIN => {
                 Stage::Placing { journal: last, since: now, wins: 0, misses: 0 }
             }
-            Stage::Measuring { .. } => Stage::Journaling { until: now + TERM_MIN, lacks_operations: false },
+            Stage::Measuring { before } if last.rate >= before.rate * GAIN => {
+                Stage::Journaling { until: now + TERM_MIN, lacks_operations: false }
+            }
+            Stage::Measuring { .. } => Stage::Ample,
             Stage::Journaling { until, .. } if now >= until => Stage::Ample,
             _ => self,
         }
@@ -208,21 +211,23 @@ impl Stage {
         let gain = last.rate / journal.rate;
         if last.beats(journal) {
             // Placing can do little more than double the rate. Beyond that the journal was measured while something held up the disk.
-            let lost = if gain > GAIN_MAX { 0.0 } else { 1.0 - 1.0 / gain };
+            let lost = if gain > GAIN_MAX { 0.0 } else { (1.0 - 1.0 / gain).max(LOST_MIN) };
             let goes_on = now < since + term(WINDOW, lost);
             return if goes_on { Stage::Placing { journal, since, wins: wins + 1, misses: 0 } } else { Stage::Measuring { before: last } };
         }
+        // Without a queue it is the load that has fallen.
+        if !last.is_queued() && gain < SLIGHT_LOSS {
+            return Stage::Ample;
+        }
         // The first windows also prepare the files and write what the journal has taken before, and any may meet a checkpoint.
-        if gain >= CLEAR_LOSS && misses < if gain >= SAME_RATE { MISSES_MAX } else { 1 } {
+        if misses < if gain >= SLIGHT_LOSS { MISSES_MAX } else { 1 } {
             return Stage::Placing { journal, since, wins, misses: misses + 1 };
         }
         // The load has changed.
         if wins >= WINS_MIN {
             return Stage::Ample;
         }
-        // Without a queue it is the load that has fallen.
-        let lost = if last.is_queued() { (1.0 - gain).max(LOST_MIN) } else { 0.0 };
-        Stage::Journaling { until: now + term(now - since, lost), lacks_operations: last.is_queued() && gain < SAME_RATE }
+        Stage::Journaling { until: now + term(now - since, (1.0 - gain).max(LOST_MIN)), lacks_operations: gain < SAME_RATE }
     }
 }
 
@@ -234,28 +239,27 @@ fn term(tried_for: Duration, lost: f64) -> Duration {
 /// Ten periods of a cap in Linux.
 const WINDOW: Duration = Duration::from_secs(1);
 /// A disk is saturated if its stores stand in its queue for this share of the time.
-const QUEUED_MIN: f64 = 1.0 / 3.0;
+const QUEUED_MIN: f64 = 0.25;
 /// A disk that takes fewer bytes in a second is idle or sick, and no route helps it.
 const RATE_MIN: f64 = 2e6;
 /// With less of the load in short runs, placing them could not show its gain.
 const SHORT_SHARE_MIN: f64 = 0.2;
-/// Placing has the higher latency, so it must be faster by this factor.
+/// From this factor on one way is faster than the other.
 const GAIN: f64 = 1.1;
 const GAIN_MAX: f64 = 2.5;
 /// From this factor on a rate is as good as another.
-const SAME_RATE: f64 = 0.85;
-/// Then the time in the queue must fall by this factor.
-const RELIEF: f64 = 0.6;
-/// Placing goes on after so many windows without a gain, if they have no loss either.
+const SAME_RATE: f64 = 0.95;
+/// Shares of the time in the queue that differ by less are the same.
+const SAME_QUEUE: f64 = 0.1;
+/// Placing goes on for some windows without a gain while it keeps this factor of the rate, and otherwise for one.
+const SLIGHT_LOSS: f64 = 0.75;
 const MISSES_MAX: u32 = 4;
 /// Fewer windows than this may have won by chance.
 const WINS_MIN: u32 = 3;
-/// Below this factor placing ends after a single window.
-const CLEAR_LOSS: f64 = 0.6;
 /// The share of the rate that trying the slower way may cost in the long run.
 const TRIALS_COST: f64 = 0.01;
-/// A trial without a gain counts as this loss at least, for the latency that it adds.
-const LOST_MIN: f64 = 0.2;
+/// A trial counts as this loss at least, for the latency or the bytes that it adds.
+const LOST_MIN: f64 = 0.3;
 const TERM_MIN: Duration = Duration::from_secs(10);
 const TERM_MAX: Duration = Duration::from_secs(120);
 /// Bytes count for a third in the amplification after this time.
@@ -322,7 +326,7 @@ mod tests {
 
         let mut trial = Trial::default();
         let (placed, rate) = trial.run(CAPPED_OPERATIONS, 1_000);
-        assert!(placed > 0.0 && rate > 0.985 * 300.0, "{placed} {rate}");
+        assert!(placed > 0.0 && rate > 0.98 * 300.0, "{placed} {rate}");
         assert!(trial.saturated_s() < 50, "it is not the bandwidth that this disk lacks");
     }
 
@@ -354,15 +358,16 @@ mod tests {
         for seconds in 1..5 {
             let mut trial = Trial::default();
             trial.run(Load { journaled: (3.0, 1.0), placed: (3.0, 1.0), is_long: false }, seconds);
-            trial.run(LIGHT, 15);
+            trial.run(LIGHT, 11);
             assert_eq!(trial.run(LIGHT, 100).0, 0.0, "{seconds} s");
         }
     }
 
     /// If each node went back to the journal for want of a gain, they would never all place at once.
     #[test]
-    fn a_node_that_its_followers_limit_goes_on_placing_if_that_relieves_its_disk() {
-        let placed_share = |queued| Trial::default().run(Load { placed: (20.0, queued), ..CAPPED_BYTES }, 500).0;
-        assert!(placed_share(0.2) > 0.85 && placed_share(0.9) < 0.06, "{} {}", placed_share(0.2), placed_share(0.9));
+    fn at_the_same_rate_placing_stays_unless_it_makes_the_queue_longer() {
+        let placed_share = |queued| Trial::default().run(Load { journaled: (20.0, 0.5), placed: (20.0, queued), is_long: false }, 500).0;
+        let shares = [0.2, 0.5, 0.9].map(placed_share);
+        assert!(shares[0] > 0.95 && shares[1] > 0.95 && shares[2] < 0.06, "{shares:?}");
     }
 }

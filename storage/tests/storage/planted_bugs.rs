@@ -22,11 +22,13 @@ fn each_planted_bug_is_found() {
         .filter(|bug| {
             ![Bug::LooseAfterUnshared, Bug::BindingWithoutRoom, Bug::PlacedAfterUnflushed, Bug::SettledEntriesReleased].contains(bug)
         })
+        // `short_runs.rs` finds these.
+        .filter(|bug| ![Bug::WaitingRunsLeaveArena, Bug::JournalSizeNotFlushed].contains(bug))
         .filter(|bug| only.as_ref().is_none_or(|names| names.split(',').any(|name| name == format!("{bug:?}"))))
     {
         plant(Some(bug));
         let first = match bug {
-            Bug::JournalSizeNotFlushed | Bug::WaitingRunsLeaveArena => SHORT_SEEDS,
+            Bug::RoundNotFlushed => SHORT_SEEDS,
             _ if bug >= Bug::BulkDuringCut => FOLLOWER_SEEDS + BULK_SEEDS,
             _ if bug >= Bug::PlacedBeforeSync => BULK_SEEDS,
             _ if bug >= Bug::CutNotPersisted => FOLLOWER_SEEDS,

@@ -7,6 +7,7 @@ use coreline_storage::config::DurabilityClass::{Durable, Memory, Replicated};
 use coreline_storage::config::{Bypass, DurabilityClass};
 use coreline_storage::io::Disk;
 use coreline_storage::io::sim::{CrashMode, Hang, SimDisk};
+use coreline_storage::journal::SyncMode;
 use coreline_storage::space::bandwidth::ShortRuns;
 use coreline_storage::{Log, Store, StoreConfig};
 use futures_lite::future::block_on;
@@ -162,16 +163,37 @@ fn a_short_run_that_is_late_for_its_flush_takes_the_journal() {
 fn a_new_journal_file_gets_its_zeros_only_when_the_disk_has_time_for_them() {
     block_on(async {
         let disk = disk(5);
-        let store = open(&disk, StoreConfig { journal_file_bytes: 16 << 20, ..config() }).await;
+        let store = open(&disk, StoreConfig { journal_file_bytes: 16 << 20, journal_sync_mode: SyncMode::Dsync, ..config() }).await;
         store.impose(ShortRuns::Placed);
-        beside(&store, async {
+        let crashed = beside(&store, async {
             let log = store.open_log(tp(0), of_class(Durable)).await.unwrap();
             acked(&store, &log, 100, 1_000).await;
             assert!(store.stats().journal_stats.bytes > 256 << 10, "that is what the file had at first");
             assert_eq!(store.stats().journal_stats.zero_bytes, 0);
+            let crashed = disk.crash(0, CrashMode::LoseAll);
             store.impose(ShortRuns::ByClass);
             until(|| store.stats().journal_stats.zero_bytes > 7 << 20).await;
+            crashed
         })
         .await;
+        let store = open(&crashed, StoreConfig { journal_file_bytes: 16 << 20, ..config() }).await;
+        assert_eq!(store.open_log(tp(0), of_class(Durable)).await.unwrap().log_end_offset().get(), 100);
     });
+}
+
+/// Random work seldom ends with a run in the arena that a round has passed, or before a checkpoint has flushed a new journal file.
+#[cfg(any(feature = "planted-bugs", debug_assertions))]
+#[test]
+fn those_find_their_planted_bugs() {
+    use coreline_storage::planted::{Bug, plant};
+    let trials: [(Bug, fn()); 2] = [
+        (Bug::WaitingRunsLeaveArena, rounds_of_durable_logs_leave_short_runs_in_the_arena_for_a_second),
+        (Bug::JournalSizeNotFlushed, a_new_journal_file_gets_its_zeros_only_when_the_disk_has_time_for_them),
+    ];
+    for (bug, trial) in trials {
+        plant(Some(bug));
+        let outcome = std::panic::catch_unwind(trial);
+        plant(None);
+        assert!(outcome.is_err(), "{bug:?} is not found");
+    }
 }

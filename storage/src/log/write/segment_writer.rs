@@ -46,8 +46,11 @@ pub(super) enum Until {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ahead {
     Space,
-    /// A write below the size needs no thread of the kernel. Only for anchored logs, whose files a start cuts back.
-    SpaceAndSize,
+    /// A write below the size needs no thread of the kernel. Only for anchored logs, whose files a start cuts back. Without `flushes` the
+    /// caller makes the size durable before the next durable write.
+    SpaceAndSize {
+        flushes: bool,
+    },
 }
 
 /// Writes to an open segment. Any error but that of a full disk ends the store.
@@ -170,7 +173,7 @@ pub(super) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<
     let end = u64::from(step.to).next_multiple_of(alignment);
     let (prepared, unit) = match (log.state.borrow().segments.get(step.segment_base), ahead) {
         (Some(segment), Ahead::Space) if !segment.sealed && end >= RESERVE_FROM_BYTES => (segment.allocated, RESERVE_FROM_BYTES),
-        (Some(segment), Ahead::SpaceAndSize) if !segment.sealed => (segment.extended.max(u64::from(step.from)), alignment),
+        (Some(segment), Ahead::SpaceAndSize { .. }) if !segment.sealed => (segment.extended.max(u64::from(step.from)), alignment),
         _ => return,
     };
     if end <= prepared || store.config.preallocate_step_bytes == 0 {
@@ -183,11 +186,15 @@ pub(super) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<
     }
     let reserved = match ahead {
         Ahead::Space => file.allocate(prepared, target - prepared).await,
-        Ahead::SpaceAndSize => file.extend(prepared, target - prepared).await,
+        Ahead::SpaceAndSize { .. } => file.extend(prepared, target - prepared).await,
     };
     let is_prepared = match reserved {
         // A durable write does not make the size durable that was set before it.
-        Ok(()) => ahead == Ahead::Space || planted!(SizeAheadNotFlushed) || store.poison.guard(file.sync().await).is_ok(),
+        Ok(()) => {
+            ahead != (Ahead::SpaceAndSize { flushes: true })
+                || planted!(SizeAheadNotFlushed)
+                || store.poison.guard(file.sync().await).is_ok()
+        }
         Err(error) if error.is_disk_full() => {
             // The call may have done a part. The write needs less and may still find its place.
             if let Err(error) = give_back(store, log, file, step.segment_base).await {
@@ -203,7 +210,7 @@ pub(super) async fn reserve_space<D: Disk>(store: &ShardLogs<D>, log: &LogInner<
     };
     if is_prepared && let Some(segment) = log.state.borrow_mut().segments.get_mut(step.segment_base) {
         segment.allocated = segment.allocated.max(target);
-        if ahead == Ahead::SpaceAndSize {
+        if ahead != Ahead::Space {
             segment.extended = target;
         }
     }

@@ -168,6 +168,8 @@ impl World {
         }
         if seed % FOLLOWER_SEEDS >= SHORT_SEEDS {
             (setup.store.bypass, setup.has_short_runs) = (Bypass::Auto, true);
+            // From two new logs on, a round has one flush for all.
+            setup.store.flush_concurrency = 1 + 7 * (seed % 3 / 2) as usize;
         }
         let slots: Vec<_> = (0..SLOTS).map(|slot| tp(slot, 0)).collect();
         let histories = slots.iter().map(|tp| (*tp, LogHistory::new(0))).collect();

@@ -4,6 +4,7 @@
 //! share a frame. If producers wait for that frame, so does the next round. The binder needs neither the checkpoint lock nor new room in
 //! the journal, so whoever holds the lock may wait for it.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
@@ -98,7 +99,7 @@ async fn round<D: Disk>(store: &ShardLogs<D>, takes_all: bool) -> StorageResult<
     let arena_bytes: usize = runs.iter().filter(|taken| taken.run.is_in_arena).map(|taken| taken.run.bytes()).sum();
     let late_at = behind.gathered().map_or(Duration::MAX, |behind| behind.since + BEHIND_LATE);
     let began = store.disk.now();
-    place_all(store, &mut runs, is_awaited, late_at).await;
+    place_all(store, &mut runs, is_awaited, late_at).await?;
     let ended = store.disk.now();
     // Producers that write behind feel a round only when it is late, or slows them down.
     if is_awaited || ended >= late_at || store.journal.arena_share() > FREE_SHARE {
@@ -129,10 +130,14 @@ struct Taken<'a, D: Disk> {
 }
 
 /// Places the runs that are worth it. Those of the arena have waited long enough at `late_at`.
-async fn place_all<D: Disk>(store: &ShardLogs<D>, runs: &mut [Taken<'_, D>], is_awaited: bool, late_at: Duration) {
+async fn place_all<D: Disk>(store: &ShardLogs<D>, runs: &mut [Taken<'_, D>], is_awaited: bool, late_at: Duration) -> StorageResult<()> {
     let _files = store.bulk.raise(&store.bulk.uses_files);
     let bytes = runs.iter().map(|taken| taken.run.bytes()).sum();
     let at_once = runs_at_once(runs.len(), bytes, is_awaited, store.config.open_files_max);
+    // Each flush stands in the disk's queue, and only a few can at once. That takes seconds when many logs begin together.
+    let own_flushes = runs.iter().filter(|taken| taken.is_short && needs_own_flush(taken.log, &taken.run)).count();
+    let flush = if own_flushes > store.config.flush_concurrency { Flush::OfRound } else { Flush::Own };
+    let has_written = Cell::new(false);
     let in_turns = stream::iter(runs.iter_mut().enumerate()).then(async |(index, taken)| {
         store.give_way(index).await;
         taken
@@ -141,13 +146,34 @@ async fn place_all<D: Disk>(store: &ShardLogs<D>, runs: &mut [Taken<'_, D>], is_
         let is_in_time = taken.run.is_in_arena && store.disk.now() < late_at;
         let least_bytes = store.bulk.pace.borrow().run_bytes_min(taken.is_short, is_in_time);
         let Some(entry) = describe(store, taken.log, &taken.run, least_bytes) else { return };
+        has_written.set(true);
         // A failed device has poisoned the store. After any other error, such as a full disk, the journal takes a copy.
-        if place(store, taken.log, &taken.run).await.is_ok() {
+        if place(store, taken.log, &taken.run, flush).await.is_ok() {
             store.bulk.meter.note_spared(taken.run.bytes() - entry.len(), taken.is_short);
             taken.entry = Some(entry);
         }
     });
     placing.await;
+    if flush == Flush::OfRound && has_written.get() && !planted!(RoundNotFlushed) {
+        store.poison.guard(store.disk.sync_all().await)?;
+    }
+    Ok(())
+}
+
+/// What makes the runs of a round durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flush {
+    /// The write of each, or a flush of its file.
+    Own,
+    /// One flush of the file system, after all writes and before any entry.
+    OfRound,
+}
+
+/// Whether a durable write would not be enough for a run: its file is new to the binder, has to grow, or has unflushed bytes.
+fn needs_own_flush<D: Disk>(log: &LogInner<D>, run: &Run) -> bool {
+    let state = log.state.borrow();
+    let segment = state.segments.get(run.segment_base);
+    segment.is_some_and(|s| s.placed == 0 || s.extended < u64::from(run.to) || s.written > s.flushed.max(s.placed))
 }
 
 /// The `Placed` entry of a run, if placing it pays.
@@ -160,8 +186,8 @@ fn describe<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run, least_b
     Some(Placed::encode(&state.tail, run, hashed, alignment as u32)).filter(|entry| entry.len() < bytes)
 }
 
-/// Makes all whole blocks of the segment durable, up to the end of a run.
-async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> StorageResult<()> {
+/// Writes all whole blocks of the segment up to the end of a run. They are durable afterwards, unless that is left to the round.
+async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run, flush: Flush) -> StorageResult<()> {
     while log.is_written.get() {
         store.bulk.progress.changed(store.bulk.progress.generation()).await;
     }
@@ -173,22 +199,23 @@ async fn place<D: Disk>(store: &ShardLogs<D>, log: &LogInner<D>, run: &Run) -> S
     let (written, flushed, placed) = live()?.segments.get(base).map(|s| (s.written, s.flushed, s.placed)).ok_or(StorageError::Closed)?;
     let all = SegmentWrite { segment_base: base, from: floor(written).max(placed), to: floor(run.to), partial: false };
     let file = segment_file(store, log, base).await?;
-    reserve_space(store, log, &file, &all, Ahead::SpaceAndSize).await;
+    let flushes = flush == Flush::Own;
+    reserve_space(store, log, &file, &all, Ahead::SpaceAndSize { flushes }).await;
     store.poison.check()?;
     let write_bytes = (WRITE_CHUNKS * store.config.flush_chunk_bytes).next_multiple_of(alignment) as u32;
     // The entry vouches for the whole file up to the run. A durable write covers only its own bytes, and not those of the flusher before
     // it.
     let follows_durable = all.from <= flushed.max(placed) || planted!(PlacedAfterUnflushed);
-    let is_one_step = follows_durable && all.to - all.from <= write_bytes && !planted!(PlacedBeforeSync);
+    let is_one_step = flushes && follows_durable && all.to - all.from <= write_bytes && !planted!(PlacedBeforeSync);
     for from in (all.from..all.to).step_by(write_bytes as usize) {
         let step = SegmentWrite { from, to: all.to.min(from + write_bytes), ..all };
         let bytes = gather(store, &*live()?, &step);
         write_to(store, &file, from, bytes, if is_one_step { Until::Durable } else { Until::Written }).await?;
     }
-    if !is_one_step && !planted!(PlacedBeforeSync) {
+    if flushes && !is_one_step && !planted!(PlacedBeforeSync) {
         store.poison.guard(file.sync().await)?;
     }
-    if placed == 0 && !planted!(PlacedBeforeDirSync) {
+    if flushes && placed == 0 && !planted!(PlacedBeforeDirSync) {
         // The file may be new, and its directory too.
         for dir in [&log.dir, &store.dir.topics()] {
             store.poison.guard(store.disk.sync_dir(dir).await)?;

@@ -55,6 +55,9 @@ fn report<D: Disk>(store: &ShardLogs<D>, now: Duration) {
 
 /// Follows a decision from now on.
 pub(crate) fn adopt<D: Disk>(store: &ShardLogs<D>, short_runs: ShortRuns) {
-    store.bulk.pace.borrow_mut().short_runs = short_runs;
-    store.journal.spare_zeros(store.bulk.pace.borrow().places_short(false));
+    if std::mem::replace(&mut store.bulk.pace.borrow_mut().short_runs, short_runs) != short_runs {
+        tracing::debug!(directory = %store.dir.root().display(), ?short_runs, "the route of short runs changes");
+        // Zeros would also count for whichever way is being measured.
+        store.journal.spare_zeros(short_runs != ShortRuns::ByClass);
+    }
 }
