@@ -99,7 +99,8 @@ impl Sites {
     pub(super) async fn check_at_rest(&mut self) {
         self.catch_up().await;
         self.check_rules().await;
-        let (acknowledged, mut found) = (self.book.records.borrow().len(), self.host.values(&self.live, true).await);
+        let acknowledged = self.book.records.borrow().len();
+        let mut found = self.host.values(&self.live, true).await;
         let all = self.host.values(&self.live, false).await;
         assert_eq!(all.difference(&self.host.values(&self.other, false).await).next(), None, "the standby lacks a record");
         // The last transaction may still be open, and hide those of the other site that follow it.

@@ -224,7 +224,10 @@ async fn serve(shared: Rc<Shared>, work: Work) {
     // This blocks the whole simulation while the thread runs. The channel closes when the thread ends.
     while let Ok(ask) = asked.recv() {
         let answer = match ask {
-            Ask::Sleep(time) => Ok(clock::sleep(time).await).map(|()| (0, Vec::new())),
+            Ask::Sleep(time) => {
+clock::sleep(time).await;
+Ok((0, Vec::new()))
+}
             Ask::Dial(at, wait) => shared.dial(&at, wait).await.map(|id| (id, Vec::new())),
             Ask::Write(id, bytes) => shared.write(id, &bytes).await.map(|()| (id, Vec::new())),
             Ask::Read(id, len, wait) => {

@@ -40,7 +40,10 @@ impl Migration<'_> {
         let mut changes = defaults::of_target(target).on_target()?.to_take(&wanted);
         let refused = defaults::apply(target, &mut changes, false).on_target()?;
         self.mirror.defaults.renew(target).on_target()?;
-        changes.iter().inspect(|_| self.meter.end()).for_each(|change| note!("as on the source: {}", harmless(&change.to_string())));
+        for change in &changes {
+self.meter.end();
+note!("as on the source: {}", harmless(&change.to_string()));
+}
         refused.into_iter().for_each(|what| self.say_once(format!("not supported by the target: {what}")));
         Ok(())
     }

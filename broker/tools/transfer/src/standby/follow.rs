@@ -293,15 +293,15 @@ fn copy(args: &Options, mut clusters: Clusters, survey: &Survey, claim: Claim, i
 #[cfg(test)]
 mod tests {
     use coreline_health::health::copies::{Hold, Pulse};
+    use coreline_health::health::standby::{State, Step};
     use coreline_wire::TopicId;
     use coreline_wire::message::import::{Closure, Purpose};
 
-    use super::super::{Role, Step};
     use super::*;
 
     fn own(at_ms: i64, cause: Option<Cause>, step: Option<Step>) -> ClosedTopic {
         let pulse = Some(Pulse { at_ms, hold: cause.map(|cause| Hold { cause, why: String::new() }) });
-        let note = Memo { is_running: true, pulse, standby: Some(Role { step, ..Role::default() }), ..Memo::default() }.note();
+        let note = Memo { is_running: true, pulse, standby: Some(State { step, ..State::default() }), ..Memo::default() }.note();
         let state = Closure { run: 1, purpose: Purpose::Handover, source: String::new(), note };
         ClosedTopic { name: String::new(), id: TopicId::ZERO, leaders: Vec::new(), state }
     }
@@ -322,15 +322,15 @@ mod tests {
     }
 
     #[test]
-    fn the_direction_follows_the_standby_and_no_live_site_is_closed() {
+    fn the_direction_follows_the_standby() {
         let (mut watch, now) = (Watch::default(), Instant::now());
         let mut left = own(0, None, None);
-        left.state.note = Memo::default().note();
-        assert_eq!(watch.decide(None, None, now), Move::Found);
+        left.state.note = Memo { standby: Some(State::default()), ..Memo::default() }.note();
+        assert_eq!(watch.decide(None, None, now), Move::Part);
         assert_eq!(watch.decide(Some(&left), None, now), Move::Copy { own: &left, is_reversed: false });
         assert_eq!(watch.decide(Some(&left), Some(&left), now), Move::Unserved(&left));
         assert!(matches!(watch.decide(Some(&left), Some(&own(0, None, Some(Step::Switch))), now), Move::Wait(_)));
         assert_eq!(watch.decide(None, Some(&left), now), Move::Copy { own: &left, is_reversed: true });
-        assert!(matches!(watch.decide(None, None, now), Move::Wait(_)));
+        assert_eq!((watch.decide(None, None, now), watch.last_standby), (Move::Part, Some(true)));
     }
 }

@@ -61,7 +61,10 @@ const CHORES: &[Chore] = &[
     (10, |following| if following.keeps_all() { following.settle() } else { Ok(()) }),
     (0, |following| following.repair()),
     // In months, a topic may well have to be copied anew more than a few times.
-    (3_600, |following| Ok(following.copy.tries.clear())),
+    (3_600, |following| {
+following.copy.tries.clear();
+Ok(())
+}),
 ];
 
 /// How a chore stands.

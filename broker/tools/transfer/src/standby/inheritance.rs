@@ -91,7 +91,10 @@ impl Following<'_> {
             let refused = defaults::apply(&mut self.copy.clusters.target, &mut changes, false).on_target()?;
             refused.into_iter().for_each(|what| self.copy.say_once(format!("not supported by the target: {what}")));
         }
-        changes.iter().inspect(|_| self.copy.meter.end()).for_each(|change| note!("as on the source: {}", harmless(&change.to_string())));
+        for change in &changes {
+self.copy.meter.end();
+note!("as on the source: {}", harmless(&change.to_string()));
+}
         Ok(changes)
     }
 }

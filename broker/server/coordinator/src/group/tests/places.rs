@@ -123,7 +123,7 @@ impl World {
             client_id: "c".into(),
             ..Default::default()
         };
-        self.send(GroupRequest::ConsumerHeartbeat(request));
+        self.send(GroupRequest::ConsumerHeartbeat(Box::new(request)));
     }
 
     fn ask_as(&mut self, group: &str, client_id: &str) {
