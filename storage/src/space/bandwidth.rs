@@ -215,16 +215,14 @@ impl Stage {
             let goes_on = now < since + term(WINDOW, lost);
             return if goes_on { Stage::Placing { journal, since, wins: wins + 1, misses: 0 } } else { Stage::Measuring { before: last } };
         }
-        // Without a queue it is the load that has fallen.
-        if !last.is_queued() && gain < SLIGHT_LOSS {
-            return Stage::Ample;
-        }
         // The first windows also prepare the files and write what the journal has taken before, and any may meet a checkpoint.
-        if misses < if gain >= SLIGHT_LOSS { MISSES_MAX } else { 1 } {
+        // Nor do they show their queue, because a long round counts only when it ends.
+        let has_fallen = wins >= WINS_MIN && !last.is_queued();
+        if !has_fallen && misses < if gain >= CLEAR_LOSS { MISSES_MAX } else { 1 } {
             return Stage::Placing { journal, since, wins, misses: misses + 1 };
         }
         // The load has changed.
-        if wins >= WINS_MIN {
+        if wins >= WINS_MIN || !last.is_queued() {
             return Stage::Ample;
         }
         Stage::Journaling { until: now + term(now - since, (1.0 - gain).max(LOST_MIN)), lacks_operations: gain < SAME_RATE }
@@ -252,7 +250,7 @@ const SAME_RATE: f64 = 0.95;
 /// Shares of the time in the queue that differ by less are the same.
 const SAME_QUEUE: f64 = 0.1;
 /// Placing goes on for some windows without a gain while it keeps this factor of the rate, and otherwise for one.
-const SLIGHT_LOSS: f64 = 0.75;
+const CLEAR_LOSS: f64 = 0.3;
 const MISSES_MAX: u32 = 4;
 /// Fewer windows than this may have won by chance.
 const WINS_MIN: u32 = 3;

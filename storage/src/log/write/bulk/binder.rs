@@ -6,13 +6,12 @@
 
 use std::cell::Cell;
 use std::convert::Infallible;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use coreline_wire::ids::{LeaderEpoch, Offset, Position};
 use coreline_wire::record::BatchHeader;
-use futures_util::future::select;
+use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
 
 use super::Waiting;
@@ -75,7 +74,7 @@ async fn until_due<D: Disk>(store: &ShardLogs<D>) -> bool {
             None => behind_until.flatten(),
         };
         match until {
-            Some(until) => drop(select(pin!(bulk.work.changed(since)), pin!(store.disk.sleep(until - now))).await),
+            Some(until) => or(bulk.work.changed(since), store.disk.sleep(until - now)).await,
             None => bulk.work.changed(since).await,
         }
     }
