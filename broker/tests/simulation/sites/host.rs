@@ -225,9 +225,9 @@ async fn serve(shared: Rc<Shared>, work: Work) {
     while let Ok(ask) = asked.recv() {
         let answer = match ask {
             Ask::Sleep(time) => {
-clock::sleep(time).await;
-Ok((0, Vec::new()))
-}
+                clock::sleep(time).await;
+                Ok((0, Vec::new()))
+            }
             Ask::Dial(at, wait) => shared.dial(&at, wait).await.map(|id| (id, Vec::new())),
             Ask::Write(id, bytes) => shared.write(id, &bytes).await.map(|()| (id, Vec::new())),
             Ask::Read(id, len, wait) => {

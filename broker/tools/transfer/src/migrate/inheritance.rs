@@ -41,9 +41,9 @@ impl Migration<'_> {
         let refused = defaults::apply(target, &mut changes, false).on_target()?;
         self.mirror.defaults.renew(target).on_target()?;
         for change in &changes {
-self.meter.end();
-note!("as on the source: {}", harmless(&change.to_string()));
-}
+            self.meter.end();
+            note!("as on the source: {}", harmless(&change.to_string()));
+        }
         refused.into_iter().for_each(|what| self.say_once(format!("not supported by the target: {what}")));
         Ok(())
     }

@@ -62,9 +62,9 @@ const CHORES: &[Chore] = &[
     (0, |following| following.repair()),
     // In months, a topic may well have to be copied anew more than a few times.
     (3_600, |following| {
-following.copy.tries.clear();
-Ok(())
-}),
+        following.copy.tries.clear();
+        Ok(())
+    }),
 ];
 
 /// How a chore stands.

@@ -92,9 +92,9 @@ impl Following<'_> {
             refused.into_iter().for_each(|what| self.copy.say_once(format!("not supported by the target: {what}")));
         }
         for change in &changes {
-self.copy.meter.end();
-note!("as on the source: {}", harmless(&change.to_string()));
-}
+            self.copy.meter.end();
+            note!("as on the source: {}", harmless(&change.to_string()));
+        }
         Ok(changes)
     }
 }
