@@ -35,7 +35,7 @@ impl ConfigValidator for FewConfigs {
         match key {
             "retention.ms" if value.parse::<i64>().is_ok() => Ok(()),
             "retention.ms" => Err(format!("Invalid value {value} for configuration retention.ms: It takes a 64-bit integer")),
-            "cleanup.policy" | "segment.ms" | "min.insync.racks" | "leader.racks" => Ok(()),
+            "cleanup.policy" | "segment.ms" | "segment.bytes" | "min.insync.racks" | "leader.racks" => Ok(()),
             _ => Err(format!("{key} is not a setting of topics")),
         }
     }

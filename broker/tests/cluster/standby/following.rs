@@ -28,7 +28,6 @@ fn additions_and_removals_arrive_and_the_standby_refuses_writes() {
     let register = |site: &Site, subject: &str, text: &str| site.feed(&format!("schema register {subject} -"), text);
     protect(&east);
     protect(&west);
-    west.ok("acl add stranger --consume t --group g");
     let _follow = west.follow(&east, QUICK);
     west.catch_up();
 
@@ -50,9 +49,9 @@ fn additions_and_removals_arrive_and_the_standby_refuses_writes() {
     };
     agree();
     west.says("config get topic t segment.ms", "77777777");
-    west.says("cluster health", "note: this cluster is a standby, and takes no writes; the copy is less than 10 s old");
+    west.says("cluster health", "note: this cluster is a standby, and takes no writes; a takeover would lose at most");
     assert!(metrics(&west).starts_with("coreline_standby_age_seconds ") && !metrics(&west).contains("stuck"));
-    west.feed("produce t -v refused --timeout 1s", "").fails(1, "this cluster is a standby");
+    west.feed("produce t -v refused --timeout 1s", "").fails(1, "This cluster is a standby");
     west.feed("topic create own", "").fails(1, "This cluster is a standby");
     west.feed("topic delete __coreline-standby", "").fails(1, "This cluster is a standby");
     assert!(register(&west, "own", r#""int""#).result().is_err());
@@ -89,7 +88,7 @@ fn a_deletion_is_followed_and_can_be_undone_on_either_side() {
     east.ok("produce renamed -v later");
     west.says("consume renamed -e", "old\nlater\n");
     west.ok("topic undelete here");
-    west.feed("produce here -v refused --timeout 1s", "").fails(1, "this cluster is a standby");
+    west.feed("produce here -v refused --timeout 1s", "").fails(1, "This cluster is a standby");
     west.catch_up();
     assert_eq!(west.ok("consume here -e") + &west.ok("consume again -g g -e --timeout 1s -o beginning --no-commit"), "old\nnew\n");
 
@@ -147,11 +146,13 @@ fn a_standby_compacts_only_up_to_its_recovery_point_and_skips_what_was_deleted_m
     drop(follow);
     east.feed("produce trimmed", &numbers(10)).ok();
     east.ok("topic trim trimmed -o 9");
-    let follow = west.follow(&east, "--recovery-point-interval 1h");
-    west.catch_up();
+    let follow = west.follow(&east, QUICK);
     west.agrees_with(&east, "consume trimmed -e");
     assert!(!follow.said().contains("copied again"), "{}", follow.said());
 
+    drop(follow);
+    let _follow = west.follow(&east, "--recovery-point-interval 1h");
+    west.catch_up();
     let mut late = east.transactor("late", true);
     for value in ["5", "6", "7"] {
         late.write_record("state", 0, Some("key"), Some(value)).unwrap();

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use coreline_testkit::probe::free_port;
 use coreline_testkit::waiting::wait_until;
 use coreline_testkit::{cli, dir};
 
@@ -16,7 +15,7 @@ use crate::tier_trial::EARLIEST_LOCAL;
 fn the_drill_of_the_manual_works_from_start_to_end() {
     let page = include_str!("../../../docs/operate/standby.md");
     let blocks = Vec::from_iter(page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0));
-    let [found, follow, watch, switch, take_over, rejoin, hand_back] = blocks[..] else { panic!("{blocks:?}") };
+    let [found, follow, watch, switch, switch_back, take_over, rejoin, hand_back] = blocks[..] else { panic!("{blocks:?}") };
     let (mut east, west) = (Site::start(1), Site::start(1));
     let names = [
         ("east:9092", east.address()),
@@ -34,8 +33,8 @@ fn the_drill_of_the_manual_works_from_start_to_end() {
     assert_eq!(follow.trim(), "coreline standby follow --from east:9092 -b west:9092");
     let following = west.follow(&east, "");
     west.catch_up();
-    assert!(run(watch).contains("the copy is at most"));
-    assert_eq!(run(switch).matches("this cluster is the live site now").count(), 2);
+    assert!(run(watch).contains("a takeover would lose at most"));
+    assert!([switch, switch_back].into_iter().all(|block| run(block).contains("this cluster is the live site now")));
     east.ok("produce orders -v second");
     west.says("consume orders -e", "second");
     west.feed("standby promote --source-lost", "").fails(1, "the source is running");
@@ -256,7 +255,10 @@ fn standbys_of_one_lost_site_hand_back_only_their_own_records() {
         site.fail_over().ok();
         site.ok(&format!("produce t -v {value}"));
     }
-    let lost = [&east, &north, &south].map(|site| (site.rejoin(&west).ok(), site.lost_values()).1);
+    north.rejoin(&west).fails(1, "cannot tell that the source was promoted later");
+    north.ok(&format!("standby rejoin --execute --discard-this-site --from {}", west.address()));
+    [&east, &south].into_iter().for_each(|site| drop(site.rejoin(&west).ok()));
+    let lost = [&east, &north, &south].map(Site::lost_values);
     assert_eq!(lost, [&["ahead"][..], &["north"], &[]]);
     assert_eq!(values(&south.ok(&format!("log lost {} --uncommitted", south.cluster.data_dir(0).display()))), ["ahead"]);
 }
@@ -274,7 +276,8 @@ fn a_site_that_was_promoted_by_mistake_rejoins_also_with_an_emptied_log() {
         site.ok("topic trim t -o end");
     }
     east.ok("produce t -v new");
-    west.rejoin(&east).ok();
+    west.rejoin(&east).fails(1, "this cluster was promoted later");
+    west.ok(&format!("standby rejoin --execute --discard-this-site --from {}", east.address()));
     assert_eq!(west.ok("consume t -e"), "new\n");
 }
 
@@ -324,6 +327,7 @@ fn a_replica_that_misses_the_rejoin_is_cut_when_it_returns_and_keeps_nothing_twi
     write(&east, "common");
     let follow = west.follow(&east, "");
     west.catch_up();
+    drop(follow);
     west.fail_over().ok();
     write(&east, "stray");
     west.ok("produce t -p 0 -v new");
@@ -331,6 +335,7 @@ fn a_replica_that_misses_the_rejoin_is_cut_when_it_returns_and_keeps_nothing_twi
     east.cluster.kill(&[2]);
     east.rejoin(&west).ok();
     east.revive();
+    let _follow = east.follow(&west, "");
     assert_eq!(east.lost_values(), ["stray"; 3]);
     assert_eq!(fs::read_dir(east.cluster.data_dir(2).join("lost/tails")).ok().map_or(0, Iterator::count), 0);
     east.ok("standby promote --execute");
@@ -341,7 +346,6 @@ fn a_replica_that_misses_the_rejoin_is_cut_when_it_returns_and_keeps_nothing_twi
         }
         east.revive();
     }
-    drop(follow);
 }
 
 #[test]
@@ -369,14 +373,12 @@ fn a_rejoin_keeps_the_records_of_topics_that_cannot_go_on_and_cuts_nothing_that_
         east.cluster.stop(0);
         east.cluster.arguments = arguments.iter().cloned().chain(more.iter().map(|word| (*word).to_owned())).collect();
         east.revive();
-        let rejoined = east.rejoin(&west);
-        let plan = east.ok(&format!("standby promote --source-lost --from 127.0.0.1:{}", free_port()));
-        (rejoined, plan.contains("a rejoin has not caught up"))
+        (east.rejoin(&west), east.feed("topic create probe --dry-run", "").result().is_ok())
     };
-    let [(first, warns_first), (second, warns_later)] = [restart(&["--set", "log.dir.lost.max.bytes=200"]), restart(&[])];
-    first.fails_with(1, &["raise log.dir.lost.max.bytes", "stays locked"]);
-    second.ok();
-    assert!(warns_first && !warns_later, "a promotion warns of a rejoin that has not ended");
+    let (first, is_live) = restart(&["--set", "log.dir.lost.max.bytes=200"]);
+    first.fails_with(1, &["nothing was changed", "raise log.dir.lost.max.bytes"]);
+    assert!(is_live, "a rejoin without room has locked the site");
+    restart(&[]).0.ok();
     let mut lost = east.lost_values();
     lost.sort();
     assert_eq!(lost, ["dropped", "east", "last", "own", "remade"]);
@@ -390,7 +392,7 @@ fn a_rejoin_keeps_the_records_of_topics_that_cannot_go_on_and_cuts_nothing_that_
 fn a_switch_aborts_open_transactions_and_runs_its_command_and_no_command_takes_the_wrong_site() {
     let (east, west, home) = (Site::start(1), Site::start(1), dir());
     east.ok("produce t --create -v first");
-    east.feed(&format!("standby follow --from {}", west.address()), "").fails(1, "this cluster has topics, such as 't'");
+    east.feed(&format!("standby follow --from {}", west.address()), "").fails(1, "this cluster has topics, such as t,");
     east.feed("standby promote --execute", "").fails(1, "this cluster is live already");
     let _follow = west.follow(&east, "");
     west.catch_up();

@@ -315,7 +315,8 @@ mod tests {
     #[test]
     fn a_second_instance_takes_over_only_from_one_that_is_silent_or_cut_off() {
         assert_eq!(takes_over(|at| own(at, None, None)), None);
-        assert_eq!(takes_over(|at| own(at, Some(Cause::Refusal), None)), None);
+        assert_eq!(takes_over(|at| own(at, Some(Cause::Target), None)), None);
+        assert_eq!(takes_over(|at| own(at, Some(Cause::Refusal), None)), Some(60));
         assert_eq!(takes_over(|at| own(at.min(20), None, None)), Some(25));
         assert_eq!(takes_over(|at| own(at, (at >= 20).then_some(Cause::Source), None)), Some(80));
         assert_eq!(takes_over(|_| own(0, None, Some(Step::Failover))), None);
