@@ -130,8 +130,8 @@ fn a_rejoin_finds_a_transaction_that_compaction_has_forgotten_and_a_deleted_topi
     application.write_record("state", 0, Some("key"), Some("committed")).unwrap();
     let follow = west.follow(&east, "");
     west.catch_up();
-    west.fail_over().ok();
     drop(follow);
+    west.fail_over().ok();
     application.end(true).unwrap();
     wait_until("compaction to remove the aborted record", || {
         west.ok("produce state -k other -v other");
@@ -152,8 +152,8 @@ fn a_rejoin_finds_all_transactions_whose_aborts_are_in_the_tier() {
     applications.iter_mut().zip(names).for_each(|(application, name)| application.write("t", 0, name).unwrap());
     let follow = west.follow(&east, "");
     west.catch_up();
-    west.fail_over().ok();
     drop(follow);
+    west.fail_over().ok();
     applications.iter_mut().for_each(|application| application.end(true).unwrap());
     let (mut client, partition) = (crate::schemas::connect(west.address()).unwrap(), ("t".to_owned(), 0));
     wait_until("the markers to leave the disk", || {
@@ -355,8 +355,8 @@ fn a_rejoin_keeps_the_records_of_topics_that_cannot_go_on_and_cuts_nothing_that_
     topics.iter().for_each(|topic| drop(east.ok(&format!("produce {topic} --create -v {topic}"))));
     let follow = west.follow(&east, "");
     west.catch_up();
-    west.fail_over().ok();
     drop(follow);
+    west.fail_over().ok();
     west.ok("topic delete dropped remade");
     west.ok("produce remade --create -v west");
     for (site, value) in [(&east, "east"), (&west, "west")] {

@@ -58,7 +58,7 @@ fn a_site_whose_rejoin_has_ended_at_any_step_is_promoted_with_whole_transactions
     for (fault, is_cut) in [("RejoinEndsLocked", false), ("RejoinEndsUncut", true), ("EndsBeforeCopyingAnew", true)] {
         let (east, west) = parted_sites(1);
         east.run_until(fault, &format!("standby rejoin --execute --from {}", west.address()));
-        east.fail_over().ok();
+        assert!(east.fail_over().ok().contains("a rejoin has not caught up"), "{fault}");
         assert!(!east.has_fallback(), "{fault}");
         // An open transaction would hide this record.
         east.ok("produce trimmed -v last");
@@ -92,14 +92,16 @@ fn a_right_on_every_topic_does_not_show_a_fallback() {
     east.run_until("EndsBeforeCopyingAnew", &format!("standby rejoin --execute --from {}", west.address()));
     let listed = east.ok("topic list --internal");
     let fallback = listed.split_whitespace().find(|word| word.starts_with(FALLBACK)).unwrap();
+    // A standby takes rules only from its own commands.
+    let import = |line: &str| east.ok(&format!("{line} -X client.id={}", coreline_wire::message::import::CLIENT_ID));
     for line in ["acl mode report", "acl add ANONYMOUS --allow all --topic *", "acl add root --admin"] {
-        east.ok(line);
+        import(line);
     }
     east.ok(&format!("acl check root read topic {fallback}"));
     for topic in [fallback, "__coreline-standby"] {
         east.says(&format!("acl check ANONYMOUS read topic {topic}"), "denied: it needs an ACL, and Alter on the cluster");
     }
-    east.ok("acl mode on --force");
+    import("acl mode on --force");
     wait_until("the fallback to be hidden", || !east.has_fallback());
     assert!(east.ok("consume other -e").starts_with("common"));
     for topic in [fallback, "__coreline-standby"] {
@@ -309,11 +311,13 @@ fn a_loss_while_follow_copies_a_compacted_topic_anew_opens_its_earlier_records()
 fn no_record_is_handed_back_twice_also_after_a_switch_and_a_further_loss() {
     let (east, west) = (Site::start(1), Site::start(1));
     east.ok("produce t --create -v common");
-    let _follow = west.follow(&east, "");
+    let mut follow = west.follow(&east, "");
     for value in ["first", "second"] {
         west.catch_up();
+        drop(follow);
         west.fail_over().ok();
         east.ok(&format!("produce t -v {value}"));
+        follow = west.follow(&east, "");
         east.rejoin(&west).ok();
         west.feed("produce -f json", &east.lost()).ok();
         east.catch_up();

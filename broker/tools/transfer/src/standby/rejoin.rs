@@ -78,7 +78,11 @@ pub(super) fn run(args: &Options, from: &Settings, to: &Settings) -> Outcome<Rep
         return Ok(Report { status: "would rejoin", tails: plan.cutbacks.iter().map(Cutback::tail).collect(), steps });
     }
     let claim = site::lock(&clusters.views[1]);
-    let mut own = site::take(&mut clusters, &survey, claim, Role::Rejoining)?;
+    let mut own = match site::take(&mut clusters, &survey, claim, Role::Rejoining) {
+        // `follow` has locked it meanwhile.
+        Err(Trouble::Replaced) if pair.ours == Role::Live => return run(args, from, to),
+        taken => taken?,
+    };
     if pair.theirs == Role::Superseded {
         reopen_source(&mut clusters)?;
         let survey = clusters.survey()?;
