@@ -25,9 +25,13 @@ use crate::CORELINE;
 
 /// A client that sends its requests to this node.
 pub(crate) fn connect(address: impl Display) -> Result<coreline_client::Cluster, ClientError> {
+    connect_as(address, "schemas")
+}
+
+pub(crate) fn connect_as(address: impl Display, client_id: &str) -> Result<coreline_client::Cluster, ClientError> {
     coreline_client::Cluster::connect(Settings {
         brokers: vec![address.to_string()],
-        client_id: "schemas".to_owned(),
+        client_id: client_id.to_owned(),
         // So long, a client tries again to reach a node that was killed.
         timeout: Duration::from_secs(5),
         answer: PATIENCE,

@@ -90,9 +90,10 @@ fn a_deletion_is_followed_and_can_be_undone_on_either_side() {
     west.ok("topic undelete here");
     west.feed("produce here -v refused --timeout 1s", "").fails(1, "This cluster is a standby");
     west.catch_up();
-    assert_eq!(west.ok("consume here -e") + &west.ok("consume again -g g -e --timeout 1s -o beginning --no-commit"), "old\nnew\n");
+    assert_eq!(west.ok("consume here -e"), "old\n");
 
     west.ok("standby promote --execute");
+    assert_eq!(west.ok("consume again -g g -e -o beginning --no-commit"), "new\n");
     east.says("consume here -e", "old");
 }
 

@@ -33,7 +33,7 @@ fn the_drill_of_the_manual_works_from_start_to_end() {
     assert_eq!(follow.trim(), "coreline standby follow --from east:9092 -b west:9092");
     let following = west.follow(&east, "");
     west.catch_up();
-    assert!(run(watch).contains("a takeover would lose at most"));
+    assert!(run(watch).contains("which is what a takeover would lose"));
     assert!([switch, switch_back].into_iter().all(|block| run(block).contains("this cluster is the live site now")));
     east.ok("produce orders -v second");
     west.says("consume orders -e", "second");
@@ -117,6 +117,7 @@ fn a_second_standby_says_that_a_switch_has_left_it_behind() {
     [&west, &north].into_iter().for_each(Site::catch_up);
     west.ok("standby promote --execute");
     north.says("standby status", "held up: the source is a standby too");
+    east.catch_up();
     east.feed(&format!("backup create {}", east.home.path().join("backups").display()), "").fails(1, "as on a standby");
     north.rejoin(&west).ok();
 }

@@ -2,8 +2,11 @@
 
 use std::io::Write;
 
+use coreline_client::configs::{self, Resource};
 use coreline_testkit::cli;
 use coreline_testkit::waiting::wait_until;
+use coreline_wire::acl::{Acl, Operation, ResourceType, admin_acls};
+use coreline_wire::message::import::CLIENT_ID;
 
 use super::Site;
 use crate::CORELINE;
@@ -93,15 +96,17 @@ fn a_right_on_every_topic_does_not_show_a_fallback() {
     let listed = east.ok("topic list --internal");
     let fallback = listed.split_whitespace().find(|word| word.starts_with(FALLBACK)).unwrap();
     // A standby takes rules only from its own commands.
-    let import = |line: &str| east.ok(&format!("{line} -X client.id={}", coreline_wire::message::import::CLIENT_ID));
-    for line in ["acl mode report", "acl add ANONYMOUS --allow all --topic *", "acl add root --admin"] {
-        import(line);
-    }
+    let importer = &mut crate::schemas::connect_as(east.address(), CLIENT_ID).unwrap();
+    let mode = |word: &str| [("authorization.mode".to_owned(), Some(word.to_owned()))];
+    configs::alter(importer, &Resource::Brokers, &mode("report"), false).unwrap();
+    let mut acls = Vec::from_iter(admin_acls("User:root", false));
+    acls.push(Acl::allow("User:ANONYMOUS", Operation::All, ResourceType::Topic, "*"));
+    coreline_reports::rights::create(importer, &acls).unwrap();
     east.ok(&format!("acl check root read topic {fallback}"));
     for topic in [fallback, "__coreline-standby"] {
         east.says(&format!("acl check ANONYMOUS read topic {topic}"), "denied: it needs an ACL, and Alter on the cluster");
     }
-    import("acl mode on --force");
+    configs::alter(importer, &Resource::Brokers, &mode("on"), false).unwrap();
     wait_until("the fallback to be hidden", || !east.has_fallback());
     assert!(east.ok("consume other -e").starts_with("common"));
     for topic in [fallback, "__coreline-standby"] {

@@ -260,7 +260,9 @@ impl<'a> Following<'a> {
         let pair = site::pair(&self.copy.clusters.views);
         // A switch locks the source while it copies.
         let theirs = if pair.theirs == Role::Switching { Role::Live } else { pair.theirs };
-        Pair { theirs, ..pair }.permit(Change::Follow).map_err(Trouble::failed)?;
+        // A rejoin may have been told to discard the newer site.
+        let is_counted = pair.is_counted && pair.ours != Role::Rejoining;
+        Pair { theirs, is_counted, ..pair }.permit(Change::Follow).map_err(Trouble::failed)?;
         self.state.anchor = site::anchor(&survey.source).or(self.state.anchor);
         self.state.lineage = site::lineage(&self.copy.clusters.views[0]);
         self.survey = survey;
