@@ -99,7 +99,7 @@ fn a_right_on_every_topic_does_not_show_a_fallback() {
     let importer = &mut crate::schemas::connect_as(east.address(), CLIENT_ID).unwrap();
     let mode = |word: &str| [("authorization.mode".to_owned(), Some(word.to_owned()))];
     configs::alter(importer, &Resource::Brokers, &mode("report"), false).unwrap();
-    let mut acls = Vec::from_iter(admin_acls("User:root", false));
+    let mut acls = admin_acls("root", false);
     acls.push(Acl::allow("User:ANONYMOUS", Operation::All, ResourceType::Topic, "*"));
     coreline_reports::rights::create(importer, &acls).unwrap();
     east.ok(&format!("acl check root read topic {fallback}"));
