@@ -48,8 +48,8 @@ fn a_change_that_a_node_has_passed_on_before_the_lock_is_refused_after_it() {
     PLANTED.set(Some(Bug::StandbyGateOpen));
     assert!(!is_refused(world, &delete("t")));
     PLANTED.set(None);
-    // A node of 0.3.0 does not say that a request is of `follow`.
-    world.apply(&[MetadataRecord::FeatureLevel { name: feature::STANDBY.into(), level: 0 }]);
+    // While older nodes are admitted, one of them may not say that a request is of `follow`.
+    world.apply(&[MetadataRecord::FeatureLevel { name: feature::CORELINE.into(), level: 0 }]);
     assert!(!is_refused(world, &delete("t")));
 }
 
