@@ -1,4 +1,4 @@
-//! The requests for a standby that a broker answers by itself: what the site is, credentials, forks, files for `lost/tails/`, and the pause of commits.
+//! The requests for a standby that a broker answers by itself: its state, credentials, forks, lost tails, and the pause of commits.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Counts the I/O in flight in this process: so that less urgent reads can wait for the journals of their disk, and to notice a disk that hangs.
+//! Counts the I/O in flight in this process: so that reads can wait for their disk's journals, and to notice a disk that hangs.
 //!
 //! A disk hangs if a thread has work of one kind open, and none of it has ended for too long. A long queue that moves is no hang.
 //! Work that its caller gives up has not ended.

@@ -1,4 +1,5 @@
-//! Makes reads of old records wait for journal writes to their disk, as long as their thread is ahead of the minimum rate that consumers of old records
+//! Makes reads of old records wait for journal writes to their disk, as long as their thread is ahead of the minimum rate that
+//! consumers of old records
 //! are guaranteed. That rate grows with the producers', so that a consumer which has fallen behind can catch up.
 
 use std::sync::{Mutex, PoisonError};

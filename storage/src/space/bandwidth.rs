@@ -117,7 +117,8 @@ struct Window {
 /// The outcome of a window.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Figures {
-    /// Bytes of batches stored in a second. One that takes the journal counts half with each write, so putting off the second gains nothing.
+    /// Bytes of batches stored in a second.
+    /// A byte that takes the journal counts half with each write, so putting off the second gains nothing.
     rate: f64,
     /// The share of the time in the disk's queue.
     queued: f64,

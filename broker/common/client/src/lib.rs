@@ -21,7 +21,7 @@
 //! | `configs` | reading and changing the settings of topics, brokers and groups |
 //! | `partitioner`, `produce`, `round` | assigning records to partitions; the order of batches; sending them to leaders |
 //! | `records`, `fetch` | fetching batches from leaders, decoding records |
-//! | `batches`, `session`, `gaps` | fetching batches as they are stored, for copies; naming only what has changed; telling a gap from a slow leader |
+//! | `batches`, `session`, `gaps` | fetching stored batches; fetch sessions; telling a gap from a slow leader |
 //! | `host`, `peek`, `poll` | a client inside a broker: its bound on memory, its small fetches, and those that wait |
 //! | `assign`, `member` | a member of a classic consumer group |
 //! | `groups`, `group_survey` | descriptions of single groups and of many groups |

@@ -48,7 +48,7 @@ impl Session {
         (changed, self.known.extract_if(.., |partition, _| !wanted.contains(partition)).map(|(_, old)| old.position).collect())
     }
 
-    /// Takes a response, and adds an empty chunk for each partition that it leaves out. The silence of a broker that throttles says nothing.
+    /// Adds an empty chunk for each partition that a response leaves out, unless the broker throttles.
     pub(super) fn complete(&mut self, id: i32, chunks: &mut Vec<Chunk>, is_throttled: bool) {
         for chunk in chunks.iter() {
             self.known.get_mut(&chunk.partition).into_iter().for_each(|known| known.bounds = Some((chunk.log_start, chunk.high_watermark)));

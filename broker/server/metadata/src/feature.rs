@@ -1,6 +1,7 @@
 //! The features that hold back new records and messages until every node can read them. `controller/src/features.rs` sets their levels.
 //!
-//! Every node that is admitted has all of them but [`SAFETY`] and [`STANDBY`]. Their levels can still be low: at the first start of an old cluster, or
+//! Every node that is admitted has all of them but [`SAFETY`] and [`STANDBY`].
+//! Their levels can still be low: at the first start of an old cluster, or
 //! after `kafka-features downgrade`. Nodes of 0.2.0 obey a low level, and earlier releases may get the data back. So a level is asked
 //! before a record is stored, and wherever all nodes must act alike. A message alone needs no level but [`SAFETY`].
 

@@ -19,7 +19,7 @@
 //! | `settings`, `tiering`, `expiry` | the settings that a copied topic needs, its tier, and its retention |
 //! | `topics` | the topics of a cluster, and the offsets of their logs |
 //! | `checks`, `capacity` | rights, disk space and the target's limits, before anything changes |
-//! | `import`, `attendant`, `ticker` | creating and filling closed topics; showing the cluster that a command is alive; the thread for that |
+//! | `import`, `attendant`, `ticker` | creating and filling closed topics; a command's signs of life; the thread that sends them |
 //! | `selection`, `address` | the topics and the store that the user has named |
 //! | `planted` | deliberate faults for a test |
 

@@ -279,7 +279,8 @@ fn try_out_with(target: &mut Cluster, values: &Values, factor: i16) -> Result<(V
     target.ask(&To::Controller, |_| request.clone(), read)
 }
 
-/// Makes the last values the settings of each topic that has the first, with one request for those that change alike. It tries all before it returns an error.
+/// Changes each topic from its present settings to the wanted ones, with one request for the topics that change alike.
+/// It tries all before it returns an error.
 pub(crate) fn apply_each(target: &mut Cluster, all: Vec<(String, Values, Values)>) -> Result<(), ClientError> {
     let mut alike = BTreeMap::<Vec<Change>, Vec<Resource>>::new();
     for (topic, present, wanted) in all {

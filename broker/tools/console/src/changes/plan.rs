@@ -12,7 +12,8 @@ pub(super) enum Promise {
     Rows,
     /// The offsets in this field. The change takes them as a file, so that a time or the end of a log is not looked up again.
     Offsets(&'static str),
-    /// The most records that a change deletes, and the least time in which they can be brought back. One that deletes none needs no preview.
+    /// The most records that a change deletes, and the least time in which they can be brought back.
+    /// A change that deletes none needs no preview.
     Deletion,
 }
 

@@ -198,7 +198,8 @@ fn check_choice(args: &RestoreOptions, chosen: &[Chosen]) -> Result<(), Failure>
     Err(refusal(format!("remote storage lacks records of {}; add --skip-damaged, or --exclude", some_of(&Vec::from_iter(damaged)))))
 }
 
-/// Makes all checks of the cluster, and then brings the defaults along. Returns the request that creates each topic, and the bytes that are left to copy.
+/// Makes all checks of the cluster, and then brings the defaults along.
+/// Returns the request that creates each topic, and the bytes that are left to copy.
 fn prepare(args: &RestoreOptions, cluster: &mut Cluster, library: &Library, chosen: &[Chosen]) -> Result<(Vec<Begin>, u64), Failure> {
     let needed = Vec::from_iter(checks::TO_WRITE.iter().copied().filter(|(on, _)| *on != ResourceType::Group));
     checks::rights(cluster, "the cluster", &needed, Some(&Vec::from_iter(chosen.iter().map(|topic| topic.name.clone()))))?;
